@@ -65,6 +65,8 @@ USAGE: Final = 2
 FAILED: Final = 1
 #: Added to a message about a full disk, after the words "make room there".
 RESTART_ADVICE: Final = "then start this node again; no acknowledged write is lost"
+#: Added to the reason of any other halt.
+HALT_ADVICE: Final = "check its disk, then start it again; if it halts again, replace it"
 #: Pause between two checks whether the node is ready.
 READY_CHECK_S: Final = 0.05
 #: Timeout of one try to apply the file of --seed, or to create the first token.
@@ -101,6 +103,7 @@ async def run_node(settings: Settings) -> int:
     0: the node stopped normally.
     1: the node has one of these problems:
     - The disk is full. A service manager should start the node again and again until there is space.
+    - Another error of the disk, or an internal error, has halted the node.
     - A newer release wrote the node's data, or the installed pysyncobj is not the tested one.
     - At the start, the log could not be read or written, or the guardian of the jobs did not start.
     - With --rejoin: the membership has ended. The next start joins the cluster again.
@@ -224,11 +227,13 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
     gc_tuning.stop()
     if isinstance(node.driver.halt_error, DiskFull):
         return _exit_disk_full(node.driver.halt_error)
+    if node.failed.is_set() and (failure is None or not isinstance(failure[0], Expelled)):
+        return _exit(PeercronError(f"this node has halted: {node.driver.halt_reason}; {HALT_ADVICE}"), FAILED)
     return _exit(*failure) if failure is not None else 0
 
 
 def _failure(node: Node, *, was_stopped: bool) -> tuple[PeercronError, int] | None:
-    """Return why the node must exit, and the exit code. None: a signal or a full disk is the reason.
+    """Return why the node must exit, and the exit code. None: a signal or a halt is the reason.
 
     Call this before `node.stop`, because the node may leave its cluster there. Then it counts as expelled, although
     nothing is wrong.
@@ -258,8 +263,8 @@ async def _unless(stopping: asyncio.Event, work: Coroutine[Any, Any, Result]) ->
 
 
 async def _ended(node: Node) -> None:
-    """Wait until the node must exit: the cluster expelled it, its disk is full, or no cluster was founded in time."""
-    waits = [asyncio.ensure_future(event.wait()) for event in (node.membership.own.ended, node.driver.disk_is_full)]
+    """Wait until the node must exit: the cluster expelled it, it has failed, or no cluster was founded in time."""
+    waits = [asyncio.ensure_future(event.wait()) for event in (node.membership.own.ended, node.failed)]
     if node.settings.expect and not node.membership.own.had_leader:
         waits.append(asyncio.ensure_future(_founding_failed(node)))
     try:

@@ -20,7 +20,7 @@ from peercron.core.model.history_rows import Incident
 from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.tokens import KnownTokens
 from peercron.data_dir import RETIRED
-from peercron.errors import DataDirError, ProposalError
+from peercron.errors import DataDirError, ProposalError, TooOld
 from peercron.execution.interfaces import AttemptResult
 from peercron.http_credentials import run_credential
 from peercron.node import import_problems, leader_requests
@@ -104,6 +104,9 @@ class Node:
         # The consensus, and the parts that submit commands to its log.
         timers = settings.timers
         self.driver = Driver(replica, self.clock, self, timers.heartbeat_ms / 1000, dependencies.journal_bytes_max)
+        #: Set when an error has halted the consensus, so that only a new start can help. It is not set at an entry of a
+        #: newer release: the node would halt there again, so it stays and tells why.
+        self.failed = asyncio.Event()
         self._proposer = Proposer(self.member_id, replica.propose, replica.propose_here, self.machine.objection)
         self._proposer.open(identity.session)
         self.proposals = Proposals(self._proposer, self.driver, self.clock)
@@ -363,7 +366,9 @@ class Node:
             log.warning("unreadable_message", extra={"peer": peer, "kind": kind, "reason": str(error)})
 
     def halted(self, reason: str) -> None:
-        """Stop the duties of a leader, because the consensus has stopped for good."""
+        """Stop the duties of a leader, because the consensus has stopped for good. See also `failed`."""
+        if not isinstance(self.driver.halt_error, TooOld):
+            self.failed.set()
         self.leadership.stop_duties()
 
     def connections_changed(self) -> None:
