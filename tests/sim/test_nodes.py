@@ -29,7 +29,8 @@ FOUND = {
 LONG = "jyv"
 FAULTS = "".join(letter for letter in EVERYTHING if letter not in LONG)
 #: Names of the mutants (nodes with one rule broken on purpose) that the default test run must notice. `pytest -m slow`
-#: also tries those in SLOW. The other mutants need too many seeds for a test.
+#: also tries those in SLOW. `test_copied_data.py` tries those for copied data directories. The other mutants need too
+#: many seeds for a test.
 QUICK = (
     "commits alone",
     "grants an old token",
@@ -39,8 +40,6 @@ SLOW = (
     "checks the overlap when it plans",
     "uses a lock whose grant came late",
     "places attempts on full nodes",
-    "two copies of a node keep running",
-    "a copy takes the work over at once",
 )
 #: Number of seeds that are tried for each broken rule.
 MUTANT_SEEDS = 4

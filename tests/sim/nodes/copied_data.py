@@ -18,6 +18,18 @@ BREAKS = 12
 GAPS_S = (0.0, 0.05, 1.0, 6.0)
 
 
+def copy_of(original: Host) -> Host:
+    """Add a host with a copy of this host's data directory to the cluster, and return it. Its node is not started."""
+    cluster = original.cluster
+    twin = Host(cluster, f"{original.name}b", original.node_name)
+    twin.disk.files = {name: bytearray(content) for name, content in original.disk.files.items()}
+    twin.disk.synced = {name: len(content) for name, content in twin.disk.files.items()}
+    twin.rate, twin.wall_offset_ms = original.rate, original.wall_offset_ms
+    cluster.copies |= {original.name, twin.name}
+    cluster.hosts[twin.name] = twin
+    return twin
+
+
 class CopiedData:
     """Starts second nodes from copied data directories. Call `copy_one` only while the cluster has no other faults."""
 
@@ -77,13 +89,7 @@ class CopiedData:
         return self._start_copy(original)
 
     def _start_copy(self, original: Host) -> Host:
-        cluster = self._cluster
-        twin = Host(cluster, f"{original.name}b", original.node_name)
-        twin.disk.files = {name: bytearray(content) for name, content in original.disk.files.items()}
-        twin.disk.synced = {name: len(content) for name, content in twin.disk.files.items()}
-        twin.rate, twin.wall_offset_ms = original.rate, original.wall_offset_ms
-        cluster.copies |= {original.name, twin.name}
-        cluster.hosts[twin.name] = twin
+        twin = copy_of(original)
         self._time.after(self._rng.choice(GAPS_S), twin.start)
         return twin
 

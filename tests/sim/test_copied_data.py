@@ -1,0 +1,63 @@
+"""A node starts from a copy of a data directory: one of the two nodes stops, and no run is alive on both.
+
+Random faults seldom copy a node while it runs an attempt. So these tests arrange it, and depend on no seed.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from peercron.core.commands import RunJob
+from peercron.core.model.job_tasks import CommandTask
+from peercron.core.model.triggers import ManualTrigger
+from tests.sim.nodes.checker import check_attempts
+from tests.sim.nodes.clients import write
+from tests.sim.nodes.copied_data import STOPS_S, copy_of
+from tests.sim.nodes.faultless_cluster import EVERY_SECOND, QuietCluster
+from tests.sim.nodes.mutants import MUTANTS
+
+# A killed node leaves coroutines that are never awaited.
+pytestmark = pytest.mark.filterwarnings(
+    "ignore:coroutine .* was never awaited", "ignore::pytest.PytestUnraisableExceptionWarning"
+)
+#: A job whose run outlasts the test, and ignores SIGTERM.
+LONG = replace(EVERY_SECOND, trigger=ManualTrigger(), task=CommandTask(("work", "1000", "1000", "0", "1e9")))
+
+
+def violations_after_a_copy() -> set[str]:
+    """Start a copy of a follower that runs an attempt and hangs. Return the kinds of violations that follow.
+
+    While the original hangs, it cannot learn of its copy. So its attempt lives until the end of its lease.
+    """
+    quiet = QuietCluster()
+    cluster, original = quiet.cluster, quiet.followers[0]
+    quiet.put_job(replace(LONG, nodes=(original.node_name,)))
+    quiet.ask(quiet.leader, write(RunJob(LONG.key)))
+    quiet.run(1)
+    (first,) = cluster.ran
+
+    original.pause(2 * cluster.plan.timers.lease_ms / 1000)
+    twin = copy_of(original)
+    twin.start()
+    quiet.run(STOPS_S)
+
+    assert [attempt.host for attempt in cluster.ran[:2]] == [original.name, twin.name]
+    kinds = {kind for kind, _ in check_attempts(first.run_id, cluster.ran)}
+    if original.retired == twin.retired:
+        kinds.add("copied")
+    return kinds | {finding.kind for finding in cluster.findings}
+
+
+def test_a_copy_takes_the_work_over_only_after_the_attempts_of_the_original_have_ended() -> None:
+    assert violations_after_a_copy() == set()
+
+
+@pytest.mark.parametrize(
+    ("name", "kind"),
+    [("a copy takes the work over at once", "two attempts"), ("two copies of a node keep running", "copied")],
+)
+def test_a_broken_rule_for_copies_is_noticed(name: str, kind: str) -> None:
+    with MUTANTS[name].broken():
+        assert kind in violations_after_a_copy()
