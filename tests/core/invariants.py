@@ -8,10 +8,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import pairwise
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.commands import Command, RetryFlow
 from peercron.core.limits import (
     ANSWERS_KEPT,
     CHANGES_KEPT,
@@ -49,7 +50,6 @@ from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import EventTrigger, ProbeTrigger, QueueTrigger, Trigger
 from peercron.core.queries.capacity import count_all
 from peercron.core.queries.packed_runs import unpack_entry, unpack_run
-from peercron.core.reasons import code_of
 from tests.core.lock_invariants import lock_violations, valid_grants
 from tests.core.queue_invariants import queue_violations
 
@@ -377,16 +377,20 @@ def _flows(state: ClusterState) -> Iterator[str]:
         yield "the new order of jobs was not applied to live flows"
 
 
-def _ignores_overlap_policy(state: ClusterState, run: Run) -> bool:
-    """Return whether the overlap policy of the job does not apply to this run.
-
-    Two kinds of runs are exempt until their first attempt: the first run of a flow that may wait for earlier flows, and
-    a run that repeats a step of a flow.
-    """
+def _may_wait_for_flows(state: ClusterState, run: Run) -> bool:
+    """Return whether the run begins a flow that may wait for earlier flows, and has no attempt yet."""
     flow = state.flows.get(run.flow)
-    if flow is None or run.attempts:
-        return False
-    return flow.beside > 0 if flow.id == run.id else code_of(run.cause) == "cause_again"
+    return flow is not None and flow.id == run.id and flow.beside > 0 and not run.attempts
+
+
+def _waits_as_retry(run: Run, command: Command | None) -> bool:
+    """Return whether the command retries a flow from this new run, and the run waits.
+
+    Such a run waits behind the live runs of its job, whatever the overlap policy says. The policy does apply to the
+    steps that follow it, and to the retry of a single run.
+    """
+    is_retry = isinstance(command, RetryFlow) and run.flow == command.flow_id and run.manual
+    return is_retry and run.state is RunState.QUEUED and not run.attempts and not run.shards
 
 
 def _tokens(state: ClusterState) -> Iterator[str]:
@@ -524,9 +528,12 @@ class History:
     attempts: dict[int, tuple[str, int, str]] = field(default_factory=dict)
     ended_attempts: dict[int, Attempt] = field(default_factory=dict)
 
-    def violations(self, state: ClusterState) -> list[str]:
-        """Return the violations in this state, and in its changes since the previous call."""
-        checks = (self._clocks, self._slots, self._overlaps, self._grants, violations)
+    def violations(self, state: ClusterState, command: Command | None = None) -> list[str]:
+        """Return the violations in this state, and in its changes since the previous call.
+
+        `command`: the command that made these changes. It must be given if it is a RetryFlow.
+        """
+        checks = (self._clocks, self._slots, partial(self._overlaps, command=command), self._grants, violations)
         problems = [problem for check in checks for problem in check(state)]
         self.index, self.now_ms, self.last_token = state.index, state.now_ms, state.last_token
         self.live_runs = dict(state.live_runs)
@@ -555,19 +562,20 @@ class History:
         for run_id in gone:
             yield f"run {run_id} has disappeared without an outcome"
 
-    def _overlaps(self, state: ClusterState) -> Iterator[str]:
+    def _overlaps(self, state: ClusterState, command: Command | None) -> Iterator[str]:
         for uid, run_ids in state.live_runs.items():
             before = self.live_runs.get(uid, ())
             added = [run_id for run_id in run_ids if run_id not in before and "-" not in run_id.partition("/")[2]]
             # Runs for queue items do not wait for each other.
             new = [run_id for run_id in added if not state.runs[run_id].delivery]
+            new = [run_id for run_id in new if not _waits_as_retry(state.runs[run_id], command)]
             if not new or uid not in state.jobs:
                 continue
             posting = state.jobs[uid].definition.mode is Mode.QUEUE
             rows = [state.runs[run_id] for run_id in run_ids if state.runs[run_id].posted or not posting]
             if state.jobs[uid].definition.flow.overlap is not None:
                 continue  # the overlap policy of the flow replaces that of the job
-            rows = [run for run in rows if not _ignores_overlap_policy(state, run)]
+            rows = [run for run in rows if not _may_wait_for_flows(state, run)]
             match state.jobs[uid].definition.overlap:
                 case Overlap.FORBID:
                     wrong = len(rows) > 1

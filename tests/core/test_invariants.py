@@ -46,7 +46,7 @@ def first_violation(dice: Random, steps: int = STEPS) -> str:
         now_ms += dice.choice((0, 0, 1, 400, 1_000, 5_000, 5_000, dice.choice((1, 4_000_000))))
         command = some_command(dice, state)
         verdict = apply(state, command, now_ms)
-        problems = history.violations(state)
+        problems = history.violations(state, command)
         if error := internal_error(state, verdict):
             problems += format_exception(error)
         if problems:

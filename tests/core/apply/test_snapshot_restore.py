@@ -182,8 +182,9 @@ def test_a_restored_cluster_keeps_the_invariants(seed: int) -> None:
     history = History(last_token=new.last_token, live_runs=dict(new.live_runs))
     for _ in range(150):
         now_ms += dice.choice((0, SECOND, 5 * SECOND))
-        apply(new, some_command(dice, new), now_ms)
-        assert history.violations(new) == []
+        command = some_command(dice, new)
+        apply(new, command, now_ms)
+        assert history.violations(new, command) == []
     tokens = {attempt.token for run in new.runs.values() for attempt in run.attempts}
     old_tokens = {attempt.token for run in old.runs.values() for attempt in run.attempts}
     assert all(token > latest and token >= 1 << GENERATION_SHIFT for token in tokens - old_tokens)
