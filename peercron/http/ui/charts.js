@@ -2,7 +2,7 @@
 
 import { h, quiet, svg } from "./dom.js";
 import { part } from "./api.js";
-import { clockText, exactly, short, SIGNS } from "./format.js";
+import { clockText, counted, exactly, short, SIGNS } from "./format.js";
 
 const MINUTE_MS = 60000;
 /** The minimum width of a run in a chart, in percent, so that short runs stay visible. */
@@ -65,7 +65,7 @@ export function lanes(names, runs, incidents, leader, from, to) {
     const failed = own.filter((run) => ["failed", "timed_out", "lost"].includes(run.state));
     // Failures are drawn last, so that no other run hides them.
     const inOrder = [...own.filter((run) => !failed.includes(run)), ...failed];
-    const words = `${node}: ${own.length} runs, ${failed.length} failed`;
+    const words = `${node}: ${counted(own.length, "run")}, ${failed.length} failed`;
     return [h("b", {}, node), svg("svg", { role: "group", "aria-label": words }, periods(node), inOrder.map(bar))];
   };
   return h("div", { class: "lanes" }, names.map(lane), h("span"), ticks(from, to));
@@ -82,11 +82,11 @@ export function minutes(rows, from, to) {
   const most = Math.max(1, ...rows.map((row) => row.slots));
   const width = percent(Math.max(MINUTE_MS / (to - from), 0.0012));
   const bars = rows.map((row) => {
-    const text = `${clockText(row.at)}: ${row.slots} runs`;
+    const text = `${clockText(row.at)}: ${counted(row.slots, "run")}`;
     const size = { x: percent((Date.parse(row.at) - from) / (to - from)), y: percent(1 - row.slots / most), width, height: percent(row.slots / most) };
     return svg("rect", { ...size, class: "bar" }, svg("title", {}, text));
   });
-  return h("div", { class: "lanes" }, h("b", {}, `up to ${most}`), svg("svg", { role: "img", "aria-label": `up to ${most} runs in a minute` }, bars), h("span"), ticks(from, to));
+  return h("div", { class: "lanes" }, h("b", {}, `up to ${most}`), svg("svg", { role: "img", "aria-label": `up to ${counted(most, "run")} in a minute` }, bars), h("span"), ticks(from, to));
 }
 
 /** Draw the steps of a flow from left to right, with lines from each step to those that wait for it. */

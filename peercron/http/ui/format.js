@@ -80,6 +80,9 @@ export function clock(instant, zone, brief = false) {
   return h("time", { datetime: instant, title: instant }, zone ? `${text} ${zone.split("/").pop().replaceAll("_", " ")}` : text);
 }
 
+/** Return "1 run" or "2 runs". */
+export const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
+
 /** Return a name as on the command line, without the namespace "default". */
 export function short(key) {
   return key.replace(/^default\//, "");

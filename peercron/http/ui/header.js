@@ -1,7 +1,7 @@
 // The top of every page: the status of the cluster, and its problems.
 
 import { h, quiet } from "./dom.js";
-import { away } from "./format.js";
+import { away, counted } from "./format.js";
 
 /** Draw the header: cluster, leader, term, voters. */
 export function head(live, actions) {
@@ -14,7 +14,7 @@ export function head(live, actions) {
     fact("leader", status.leader || "none"),
     fact("term", status.term),
     fact("voters", `${status.voters}, quorum ${status.quorum}`),
-    fact("survives", status.survives === 1 ? "1 more failure" : `${status.survives} more failures`),
+    fact("survives", counted(status.survives, "more failure")),
     fact("this page is from node", status.node),
     h("span", { class: "quiet live" }, live.streaming ? "● live" : "○ polling"),
     ...actions,

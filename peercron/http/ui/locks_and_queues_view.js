@@ -2,7 +2,7 @@
 
 import { button, h, number, quiet, section, table, text, to } from "./dom.js";
 import { exactJson, part, read, readExact, write } from "./api.js";
-import { away, badge, quoted, short } from "./format.js";
+import { away, badge, counted, quoted, short } from "./format.js";
 import { paged } from "./pagination.js";
 
 const ROWS = 500;
@@ -31,7 +31,7 @@ function named(row) {
   return short(`${row.namespace}/${row.name}`);
 }
 
-export function counted(what, rows, total) {
+export function titled(what, rows, total) {
   return total > rows.length ? `${what} (${rows.length} of ${total})` : `${what} (${rows.length})`;
 }
 
@@ -52,7 +52,7 @@ function listed(ui, kind, path, columns, empty) {
     kinds: [kind],
     every: EVERY_MS,
     load: (signal) => read(`${path}?limit=${ROWS}${pages.query()}`, signal),
-    draw: (data) => h("section", {}, table(counted(`All ${name}`, data[name], data.total), columns, data[name], named, empty), pages.buttons(data)),
+    draw: (data) => h("section", {}, table(titled(`All ${name}`, data[name], data.total), columns, data[name], named, empty), pages.buttons(data)),
   };
 }
 
@@ -96,13 +96,13 @@ function put(ui, name, base) {
 
 function queueActions(ui, name, base) {
   const [replay, purge] = [`peercron queue replay ${quoted(short(name))}`, `peercron queue purge ${quoted(short(name))}`];
-  const empty = () => ui.attempt(purge, () => write(`${base}/items`, undefined, { method: "DELETE" }), ({ purged }) => `${purged} items removed `);
+  const empty = () => ui.attempt(purge, () => write(`${base}/items`, undefined, { method: "DELETE" }), ({ purged }) => `${counted(purged, "item")} removed `);
   return h(
     "p",
     { class: "buttons" },
     button("Put an item", `peercron queue put ${quoted(short(name))} …`, () => put(ui, name, base)),
     " ",
-    button("Replay dead letters", replay, () => ui.act(`${base}:replay`, replay, ({ replayed }) => `${replayed} dead letters are back in the queue `)),
+    button("Replay dead letters", replay, () => ui.act(`${base}:replay`, replay, ({ replayed }) => `${counted(replayed, "dead letter")} replayed `)),
     " ",
     button("Purge", purge, () => ui.ask([h("p", { id: "question" }, `Remove all items of ${short(name)}? Those in flight are removed too.`)], "Purge", empty), { class: "danger" }),
   );

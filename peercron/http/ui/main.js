@@ -18,7 +18,7 @@ import { locks, queue, queues } from "./locks_and_queues_view.js";
 import { keys, namespaces } from "./shared_state_view.js";
 import { timeline } from "./timeline_view.js";
 import { events } from "./events_view.js";
-import { quoted, short, tick } from "./format.js";
+import { counted, quoted, short, tick } from "./format.js";
 
 const NOTICE_MS = 9000;
 const PAGES = { "": "Jobs", runs: "Runs", timeline: "Timeline", flows: "Flows", locks: "Locks", queues: "Queues", state: "State", events: "Events", alerts: "Alerts", cluster: "Cluster", access: "Access" };
@@ -51,14 +51,14 @@ const ui = {
   },
   actOnAll(keys, verb, done) {
     const line = `peercron job ${verb === "delete" ? "rm" : verb} ${keys.map((key) => quoted(short(key))).join(" ")}`;
-    ui.ask([h("p", { id: "question" }, `${verb[0].toUpperCase()}${verb.slice(1)} ${keys.length} jobs?`), h("p", {}, quiet(keys.map(short).join(", ")))], verb, () =>
+    ui.ask([h("p", { id: "question" }, `${verb[0].toUpperCase()}${verb.slice(1)} ${counted(keys.length, "job")}?`), h("p", {}, quiet(keys.map(short).join(", ")))], verb, () =>
       ui.attempt(
         line,
         async () => {
           for (const key of keys) await (verb === "delete" ? write(`/v1/jobs/${part(key)}`, undefined, { method: "DELETE" }) : write(`/v1/jobs/${part(key)}:${verb}`));
           done();
         },
-        () => `${verb}: ${keys.length} jobs `,
+        () => `${verb}: ${counted(keys.length, "job")} `,
       ),
     );
   },

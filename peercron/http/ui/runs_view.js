@@ -2,7 +2,7 @@
 
 import { button, h, number, quiet, section, table, text, to } from "./dom.js";
 import { part, read } from "./api.js";
-import { away, badge, clock, short, SIGNS, took } from "./format.js";
+import { away, badge, clock, counted, short, SIGNS, took } from "./format.js";
 import { Output } from "./run_output.js";
 import { LOGS_MAX } from "./logs_view.js";
 import { paged } from "./pagination.js";
@@ -46,7 +46,7 @@ export function runs(ui) {
           h("label", {}, "State ", select("state", STATES.map((state) => [state, `${SIGNS[state] || ""} ${state.replace("_", " ")}`]))),
           h("label", {}, "Node ", select("node", [["all", "all"], ...nodes()])),
           h("label", {}, "Time ", select("since", Object.entries(SINCE))),
-          marked.size ? h("a", { href: `#/logs/${part([...marked].join(","))}` }, `Follow ${marked.size} ${marked.size === 1 ? "output" : "outputs"}`) : null,
+          marked.size ? h("a", { href: `#/logs/${part([...marked].join(","))}` }, `Follow ${counted(marked.size, "output")}`) : null,
         ),
         (data.missing || []).map((each) => h("p", { class: "alarm warn" }, each.why)),
       ),

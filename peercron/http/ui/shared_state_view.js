@@ -2,7 +2,7 @@
 
 import { button, h, number, quiet, section, table, to } from "./dom.js";
 import { exactJson, part, read, readExact, write } from "./api.js";
-import { counted } from "./locks_and_queues_view.js";
+import { titled } from "./locks_and_queues_view.js";
 import { quoted } from "./format.js";
 import { paged } from "./pagination.js";
 
@@ -56,7 +56,7 @@ export function keys(ui, namespace) {
       section("keys",
         h("h1", {}, "Namespace ", namespace),
         h("div", { class: "choosing" }, h("label", {}, "Keys with prefix ", h("input", { type: "search", oninput: (event) => ((prefix = event.target.value), pages.first(), ui.live.touch()) })), button("New key", "peercron state put …", create)),
-        table(counted("Keys", data.keys, data.keys.length), columns, data.keys.map((row) => ({ ...row, chosen: row.key === chosen?.key })), (row) => row.key, "no keys"), pages.buttons(data)),
+        table(titled("Keys", data.keys, data.keys.length), columns, data.keys.map((row) => ({ ...row, chosen: row.key === chosen?.key })), (row) => row.key, "no keys"), pages.buttons(data)),
     ],
   };
 }
