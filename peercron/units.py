@@ -56,13 +56,15 @@ def format_duration(duration_ms: int) -> str:
     return "".join(parts) or "0s"
 
 
-def counted(count: int, noun: str) -> str:
-    """Return a number with its noun.
+def counted(count: int, noun: str, plural: str = "") -> str:
+    """Return a number with its noun. `plural` is needed if the plural is not the noun with an s.
 
     >>> counted(1, "run"), counted(2_000, "run")
     ('1 run', '2,000 runs')
+    >>> counted(1, "entry is", "entries are"), counted(0, "entry is", "entries are")
+    ('1 entry is', '0 entries are')
     """
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+    return f"{count:,} {noun if count == 1 else plural or noun + 's'}"
 
 
 def parse_instant_ms(text: str) -> int:

@@ -22,6 +22,7 @@ from peercron.embedded import NodeInThread, gunicorn_processes, start_in_thread
 from peercron.embedded.node import HTTP_OFFSET
 from peercron.embedded.node_for_threads import call_at_exit
 from peercron.errors import PeercronError, Refused
+from peercron.units import counted
 
 #: Owner of all jobs that schedulers add.
 OWNER: Final = "apscheduler"
@@ -150,8 +151,8 @@ class NodeThread:
                 self._changes = {job: definition} | self._changes  # a newer change of this job replaces this one
             if self._stopping.is_set():
                 log.warning(
-                    "%d changes of jobs are lost, because the scheduler stopped before a node took them: %s",
-                    len(self._changes),
+                    "the scheduler stopped and lost %s that no node had taken: %s",
+                    counted(len(self._changes), "job change"),
                     error,
                 )
                 return False

@@ -10,6 +10,7 @@ from peercron.cli.completion import named
 from peercron.cli.named_row_commands import put_row, table_group
 from peercron.cli.options import common
 from peercron.cli.output import Column
+from peercron.units import counted
 
 #: `calendar list` shows at most this many rules of a calendar.
 DAYS_SHOWN = 6
@@ -52,5 +53,5 @@ def set_calendar(name: str, file: IO[bytes]) -> None:
         "calendar",
         name,
         {"days": parse_rules(file.read(), getattr(file, "name", "-"))},
-        lambda row: f"{len(row['days'])} rules",
+        lambda row: counted(len(row["days"]), "rule"),
     )

@@ -170,5 +170,4 @@ def _summary(job: dict[str, Any]) -> str:
 
 
 def _count(changes: Sequence[dict[str, Any]]) -> str:
-    count = sum(change["action"] in _SIGNS for change in changes)
-    return f"{count} job{'s' if count != 1 else ''}"
+    return counted(sum(change["action"] in _SIGNS for change in changes), "job")

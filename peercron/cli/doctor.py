@@ -11,6 +11,7 @@ import click
 from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import print_message, print_record, print_rows, uses_colors
+from peercron.units import counted
 
 if TYPE_CHECKING:
     from peercron.core.doctor.finding import Finding
@@ -55,7 +56,7 @@ def doctor() -> int:
     answered = [answer["node"] for answer in answers]
     if options.for_people:
         _print_findings(options, findings)
-        count = f"{len(answered)} of {len(members)} members answered"
+        count = f"{len(answered)} of {counted(len(members), 'member')} answered"
         print_message(options, f"{head['cluster']}: {head['verdict']}; {count}, {_count(findings)}")
     elif options.output in ("jsonl", "name"):
         print_rows(options, findings, (), name="check")
@@ -76,7 +77,7 @@ def _print_findings(options: Options, findings: list[Row]) -> None:
 
 def _count(findings: list[Row]) -> str:
     counts = [(sum(finding["severity"] == severity for finding in findings), severity) for severity in SEVERITIES]
-    words = [f"{count} {word}{'s' if count != 1 and word != 'critical' else ''}" for count, word in counts if count]
+    words = [counted(count, word, word if word == "critical" else "") for count, word in counts if count]
     return ", ".join(words) or "nothing found"
 
 

@@ -14,6 +14,7 @@ from peercron.cli.output import print_line, print_message, print_record, to_yaml
 from peercron.cli.resumed_streams import follow, read_rows
 from peercron.cli.route_paths import resource_path
 from peercron.errors import Compacted
+from peercron.units import counted
 
 PATH = "/v1/events"
 #: --follow prints this many past events before the new ones, unless --last or --from is given.
@@ -114,5 +115,4 @@ def emit(name: str, params: tuple[str, ...]) -> None:
     answer = options.connection().request("POST", resource_path("events", name), body).json
     if not options.for_people:
         print_record(options, answer, (), name="event")
-    count = answer["jobs"]
-    print_message(options, f"event {answer['event']} reached {count} job{'s' if count != 1 else ''}")
+    print_message(options, f"event {answer['event']} reached {counted(answer['jobs'], 'job')}")

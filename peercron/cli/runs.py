@@ -25,6 +25,7 @@ from peercron.cli.output import (
 )
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_path
+from peercron.units import counted
 
 #: How many runs `run list` prints without -n, unless it reads the history.
 RUNS_LISTED: Final = 50
@@ -145,7 +146,7 @@ def show(run_id: str) -> None:
         ("item", f"{row['item'] or 'a removed item'} of queue {row['queue']}" if "queue" in row else ""),
         ("not before", row["not_before"] or ""),
         ("finished", row["finished_at"] or ""),
-        ("checkpoint", f"{row['checkpoint_bytes']} bytes" if row.get("checkpoint_bytes") else ""),
+        ("checkpoint", counted(row["checkpoint_bytes"], "byte") if row.get("checkpoint_bytes") else ""),
         *((f"attempt {attempt['n']}", _attempt(attempt)) for attempt in row["attempts"]),
         *((f"shard {shard['n']}", _shard(shard)) for shard in row.get("shards", ())),
         ("contenders", ", ".join(row.get("asked", ()))),
@@ -159,7 +160,8 @@ def _payload(payload: Row | None) -> str:
         return ""
     event = f"event {payload['event']}, " if payload.get("event") else ""
     left_out = f"; fields not in params: {', '.join(payload['left_out'])}" if payload.get("left_out") else ""
-    return f"{event}{payload['bytes']} bytes{left_out}" + ("" if payload["kept"] else "; payload no longer stored")
+    gone = "" if payload["kept"] else "; payload no longer stored"
+    return f"{event}{counted(payload['bytes'], 'byte')}{left_out}{gone}"
 
 
 def _shard(shard: Row) -> str:

@@ -11,6 +11,7 @@ from peercron.cli.health_checks import summary_by_node
 from peercron.cli.members import COLUMNS
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_message, print_record, print_rows
+from peercron.units import counted
 
 _VOTING = frozenset({"voter", "witness"})
 #: States of the answering node itself, and of the members that it can reach.
@@ -57,7 +58,7 @@ def _status_code(cluster: dict[str, Any]) -> int:
 def _summary(cluster: dict[str, Any]) -> tuple[str, ...]:
     if cluster["leader"] is None:
         reached = {m["name"] for m in cluster["members"] if m["role"] in _VOTING and m["state"] in _REACHABLE}
-        reachable = f"this node reaches {len(reached)} of {cluster['voters']} voters"
+        reachable = f"this node reaches {len(reached)} of {counted(cluster['voters'], 'voter')}"
         if cluster["node"] in reached:
             reachable += ", itself included"
         return (
@@ -67,9 +68,9 @@ def _summary(cluster: dict[str, Any]) -> tuple[str, ...]:
     active = sum(member["state"] in ("leader", "follower") for member in cluster["members"])
     health = "healthy" if cluster["healthy"] else "degraded"
     zones = f"   time zone data {cluster['tzdata']}" if "tzdata" in cluster else ""
-    failures = f"{cluster['survives']} more failure{'s' if cluster['survives'] != 1 else ''}"
+    failures = counted(cluster["survives"], "more failure")
     return (
-        f"cluster  {cluster['cluster']}   {health}   {active}/{cluster['voters']} voters   "
+        f"cluster  {cluster['cluster']}   {health}   {active}/{counted(cluster['voters'], 'voter')}   "
         f"quorum {cluster['quorum']}   "
         f"survives {failures}",
         f"leader   {cluster['leader']}   term {cluster['term']}{zones}",

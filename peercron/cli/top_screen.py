@@ -13,7 +13,7 @@ from peercron.cli.members import COLUMNS
 from peercron.cli.output import relative_time, short_duration, short_name, style_of
 from peercron.cli.top_job_list import HELP, JobList, cells_of, is_failing
 from peercron.terminal_text import printable
-from peercron.units import parse_instant_ms
+from peercron.units import counted, parse_instant_ms
 
 Row = Mapping[str, Any]
 Column = tuple[str, Callable[[Row], str]]
@@ -92,8 +92,8 @@ def draw(address: str, overview: Row, *, rows: int, width: int = 0) -> Renderabl
             overview["runs"],
             rows,
         ),
-        _table(f"next slots of {counts['jobs']} jobs", _next_slots(at_ms), overview["coming"], rows),
-        _table(f"queues  {counts['queues']}, {counts['items']} items", _QUEUES, overview["queues"], rows),
+        _table(f"next slots of {counted(counts['jobs'], 'job')}", _next_slots(at_ms), overview["coming"], rows),
+        _table(f"queues  {counts['queues']}, {counted(counts['items'], 'item')}", _QUEUES, overview["queues"], rows),
         _table(f"locks  {counts['locks']}, {counts['waiters']} waiting", _locks(at_ms), overview["locks"], rows),
         _table("events", _EVENTS, overview["events"][::-1], rows),
     ]

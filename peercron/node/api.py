@@ -22,6 +22,7 @@ from peercron.errors import Refused as RefusedError
 from peercron.node.history import History
 from peercron.node.imported_jobs import JobImports, ModuleResult
 from peercron.node.node import Node
+from peercron.units import counted
 
 #: The lowest feature level in which a proposal contains the name of its caller.
 AUDIT_LEVEL: Final = SINCE[Proposal, "by"]
@@ -211,5 +212,5 @@ class NodeApi:
             ("leader", kernel.leader is not None, self.leader() or "no leader is known"),
             ("session", sessions.is_open, session),
             ("clock", not (clocks.suspect or clock_problem), clock),
-            ("caught_up", behind <= BEHIND_MAX, f"{behind} entries to apply"),
+            ("caught_up", behind <= BEHIND_MAX, f"{counted(behind, 'entry', 'entries')} to apply"),
         ]

@@ -20,7 +20,7 @@ from peercron.core.reasons import words
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.membership.last_seen import LastSeen
-from peercron.units import format_duration
+from peercron.units import counted, format_duration
 
 #: How often the leader sends the status of all members.
 SEND_EVERY_S: Final = 2.0
@@ -159,7 +159,7 @@ class ClusterStatus:
         if not voters:
             return "this node has not received the log of its cluster yet"
         names = ", ".join(self.name_of(member) or member for member in missing)
-        reaches = f"this node reaches {reached} of {total} voters"
+        reaches = f"this node reaches {reached} of {counted(total, 'voter')}"
         if self._driver.replica.me in voters:
             reaches += ", itself included"
         journal = self._driver.replica.journal

@@ -21,6 +21,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.copy_on_write_table import Table, View
 from peercron.core.feature_level import default_of, late_fields
 from peercron.errors import TooOld
+from peercron.units import counted
 from peercron.wire.codec import UnknownRow, decoder, encoder, from_plain, to_plain
 
 FORMAT: Final = 1
@@ -116,7 +117,7 @@ class SnapshotReader:
             _check_format(None)
         if self._rest:
             left = len(self._rest)
-            raise SnapshotUnreadable(f"it ends within a block, {left} bytes after the last complete one")
+            raise SnapshotUnreadable(f"it ends within a block, {counted(left, 'byte')} after the last complete one")
         if self._awaited:
             raise SnapshotUnreadable(f"a part is missing: the field {min(self._awaited)!r}")
         return self._state

@@ -20,6 +20,7 @@ from typing import Any, Final
 
 from peercron.core.limits import RESTORE_PART_BYTES_MAX
 from peercron.errors import SnapshotDamaged, SnapshotTooNew
+from peercron.units import counted
 
 #: Contains a line end. A transfer in text mode changes the line end, so that the reader notices the damage.
 MAGIC: Final = b"PCSNAP\r\n"
@@ -142,7 +143,7 @@ class SnapshotFileReader:
         if self._too_new is not None:
             raise SnapshotDamaged("its format is unknown, and its checksum is wrong")
         if self._header is None or self._stated_size is None or len(self._buffer) < DIGEST_BYTES:
-            raise SnapshotDamaged(f"it is incomplete: it ends after {self.size} bytes")
+            raise SnapshotDamaged(f"it is incomplete: it ends after {counted(self.size, 'byte')}")
         if len(self._buffer) > DIGEST_BYTES or self._stated_size != self.size:
             raise SnapshotDamaged(f"it has {self.size} bytes, but was written with {self._stated_size}")
         if not sound:

@@ -31,7 +31,7 @@ def _status(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_the_status_fits_on_one_screen(shell: Shell) -> None:
     lines = shell.ok("status").splitlines()
-    assert lines[0] == "cluster  peercron   healthy   1/1 voters   quorum 1   survives 0 more failures"
+    assert lines[0] == "cluster  peercron   healthy   1/1 voter   quorum 1   survives 0 more failures"
     assert lines[1] == "leader   n1   term 7   time zone data 2026f"
     titles = ["NODE", "ADDRESS", "DC", "ROLE", "STATE", "APPLIED", "BEHIND", "RTT", "CLOCK", "RUNNING", "VERSION"]
     assert lines[3].split() == titles
@@ -46,11 +46,11 @@ def test_the_exit_code_of_status_shows_the_health_of_the_cluster(shell: Shell, m
     shell.node.has_leader = False
     result = shell("status")
     assert result.exit_code == 4
-    summary = "cluster  peercron   no leader   this node reaches 1 of 1 voters, itself included   quorum 1"
+    summary = "cluster  peercron   no leader   this node reaches 1 of 1 voter, itself included   quorum 1"
     assert result.stdout.splitlines()[:2] == [summary, "leader   –   term 7"]
     learner = dict(shell.node.status(), node="n2")
     monkeypatch.setattr(shell.node, "status", lambda: learner)
-    assert "this node reaches 1 of 1 voters   quorum 1" in shell("status").stdout
+    assert "this node reaches 1 of 1 voter   quorum 1" in shell("status").stdout
 
 
 def test_health_is_shown_with_the_job_and_with_the_nodes(shell: Shell, tmp_path: Path) -> None:

@@ -134,7 +134,7 @@ def test_the_status_names_the_problems_of_this_node() -> None:
     [
         ({}, {}),
         ({"commit": BEHIND_MAX}, {}),
-        ({"commit": BEHIND_MAX + 1}, {"caught_up": "1001 entries to apply"}),
+        ({"commit": BEHIND_MAX + 1}, {"caught_up": "1,001 entries to apply"}),
         ({"leader": None}, {"leader": "no leader is known"}),
         ({"halt_reason": "the disk is broken"}, {"consensus": "the disk is broken"}),
         ({"is_open": False}, {"session": "the cluster has not opened it yet"}),

@@ -73,7 +73,7 @@ class LedgerCheck:
     def lines(self, nodes: Sequence[str]) -> Iterator[str]:
         """Yield the result as lines of text."""
         outcomes = ", ".join(f"{count} {word}" for word, count in sorted(self.outcomes.items()))
-        yield f"{self.slots} slots: {outcomes}; {self.second_attempts} needed a second attempt"
+        yield f"{counted(self.slots, 'slot')}: {outcomes}; {self.second_attempts} needed a second attempt"
         yield from (f"  {name}  {counted(self.runs_of[name], 'run')}" for name in nodes)
         yield from (f"not checked: {name}, which {what}" for name, what in self.changed.items())
         if self.added:

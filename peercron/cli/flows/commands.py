@@ -174,7 +174,7 @@ def _result(step: Row) -> str:
 
 
 def _short(value: Any) -> str:
-    return f"{len(value)} items" if isinstance(value, list | dict) else str(value)
+    return counted(len(value), "item") if isinstance(value, list | dict) else str(value)
 
 
 @flow.command()

@@ -11,6 +11,7 @@ from peercron.cli.history.ended_runs import print_missing
 from peercron.cli.history.since_option import instant_text, local_now, since_option
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Row, print_message, print_record, print_rows, print_table, short_name
+from peercron.units import counted
 
 #: Without --since, the report starts at this hour of yesterday.
 EVENING = 18
@@ -69,9 +70,9 @@ def _summary(answer: Row, now: datetime) -> str:
     running = counts.pop("running")
     total = sum(counts.values())
     parts = ", ".join(f"{count} {outcome.replace('_', ' ')}" for outcome, count in counts.items() if count)
-    runs, jobs = (f"{n} {word}{'s' * (n != 1)}" for n, word in ((total, "run"), (answer["jobs"], "job")))
+    runs, jobs = counted(total, "run"), counted(answer["jobs"], "job")
     text = f"Since {local_text(answer['since'], now)}: {runs} of {jobs}" + f": {parts}" * bool(parts)
-    return text + f"; {running} still run{'s' * (running == 1)}" * bool(running) + "."
+    return text + f"; {counted(running, 'still runs', 'still run')}" * bool(running) + "."
 
 
 def _why(row: Row) -> str:

@@ -176,6 +176,8 @@ def _next_run(slots: Sequence[Row], options: Options) -> str:
     first = next((slot["scheduled_for"] for slot in slots if "left_out" not in slot), None)
     if first is not None:
         return f"next run {format_instant(first, options)}.   "
+    if len(slots) == 1:
+        return f"the next slot will not run: {slots[0]['left_out']}.   "
     if slots:
         return f"none of the next {len(slots)} slots will run; reason for the first: {slots[0]['left_out']}.   "
     return ""

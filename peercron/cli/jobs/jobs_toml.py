@@ -92,7 +92,7 @@ def apply(file: str, prune: bool, dry_run: bool) -> None:
     if not changed and (count := answer.get("changed")):
         # The first answer was lost, so the request was sent again. The second answer has no changes, because the first
         # request had already made them.
-        changed = f"{count} job{'s' if count != 1 else ''} (the first answer was lost)"
+        changed = f"{counted(count, 'job')} (the first answer was lost)"
     print_message(options, f"{'would change' if dry_run else 'applied'}: {changed or 'nothing to do'}")
 
 

@@ -34,6 +34,7 @@ from peercron.core.commands import (
 )
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.reasons import shortened
+from peercron.units import counted
 
 #: Changes of data. Programs make many of them, so they are kept apart from the changes of jobs, members and tokens.
 DATA_CHANGES: Final = frozenset(
@@ -82,7 +83,7 @@ def change_of(command: Command) -> tuple[str, str]:
     if isinstance(command, RecordChange):
         return command.what, command.name
     if isinstance(command, ApplyJobs):
-        return "apply_jobs", f"{len(command.definitions)} jobs"
+        return "apply_jobs", counted(len(command.definitions), "job")
     if isinstance(command, RouteAlerts):
         return "route_alerts", ", ".join(command.channels)
     name = next((str(getattr(command, field)) for field in _NAMES if hasattr(command, field)), "")

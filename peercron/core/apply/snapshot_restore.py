@@ -32,7 +32,8 @@ from peercron.core.limits import (
 )
 from peercron.core.model.alerts import OF_JOBS, Problem
 from peercron.core.model.restore_progress import Stage
-from peercron.core.reasons import coded
+from peercron.core.reasons import CODES_LEVEL, coded
+from peercron.units import counted
 
 #: Counters that never go back: after a restore, they are at least as large as in the cluster and in the snapshot.
 GROWING: Final = frozenset({"index", "now_ms", "last_token", "generation"})
@@ -236,8 +237,10 @@ def _occupied(state: ClusterState, restore_id: str, *, force: bool) -> Refused |
     if state.adopted == restore_id:
         # Perhaps the sender does not know yet that this restore has already succeeded.
         return refuse(state.index, Refusal.CONFLICT, "restored_before")
-    has = {"jobs": len(state.jobs), "runs": len(state.runs) + len_of(state.ended_runs), "keys": state.key_count}
-    counts = " and ".join([f"{count} {what}" for what, count in has.items() if count])
+    has = {"job": len(state.jobs), "run": len(state.runs) + len_of(state.ended_runs), "key": state.key_count}
+    # Members of release 0.2.0 write "1 jobs", and all members must store the same text.
+    as_0_2 = state.level < CODES_LEVEL
+    counts = " and ".join([f"{n} {noun}s" if as_0_2 else counted(n, noun) for noun, n in has.items() if n])
     if not counts:
         return refuse(state.index, Refusal.CONFLICT, "replaces_history")
     return refuse(state.index, Refusal.CONFLICT, "replaces_data", counts)

@@ -15,6 +15,7 @@ of that release, which `texts_of_0_2` keeps.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from functools import cache
@@ -24,7 +25,7 @@ from typing import Any, Final
 
 from peercron.core.reasons.texts import TEXTS
 from peercron.core.reasons.texts_of_0_2 import LEVEL_2_TEXTS
-from peercron.units import format_duration
+from peercron.units import counted, format_duration
 
 #: From this feature level on, the state keeps reasons as codes instead of sentences.
 CODES_LEVEL: Final = 3
@@ -33,6 +34,8 @@ MARK: Final = "\x1f"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 #: Codes that extend another reason. That reason is their first argument.
 JOINED: Final = frozenset({"and", "stands_for_all"})
+#: A number with a singular and a plural in a sentence. The groups are the argument's index and the plural.
+_COUNTED: Final = re.compile(r"\{(\d):[^|}]*\|([^}]*)\}")
 
 
 class Coded(str):
@@ -203,10 +206,12 @@ def _argument(part: Any) -> Any:
 
 class _Number(int):
     """A number in a sentence. The sentence can write milliseconds as a duration or as an instant: {0:duration} gives
-    1h30m, and {0:instant} gives 2026-12-24 07:00:00 UTC.
+    1h30m, and {0:instant} gives 2026-12-24 07:00:00 UTC. {0:run|runs} gives "1 run" or "2 runs".
     """
 
     def __format__(self, form: str) -> str:
+        if "|" in form:
+            return counted(int(self), *form.split("|"))
         if form == "instant":
             return f"{_EPOCH + timedelta(milliseconds=self):%Y-%m-%d %H:%M:%S} UTC"
         return format_duration(self) if form == "duration" else super().__format__(form)
@@ -215,5 +220,11 @@ class _Number(int):
 def _level_2_text(text: Coded) -> str:
     code, *arguments = text.parts
     said = [_level_2_text(part) if type(part) is Coded else part for part in arguments]
-    found = (LEVEL_2_TEXTS.get(str(code)) or TEXTS[str(code)]).format(*said)
+    found = _level_2_template(str(code)).format(*said)
     return found[: text.sentence_max] if text.sentence_max else found
+
+
+@cache
+def _level_2_template(code: str) -> str:
+    """Return the sentence of release 0.2.0 for `str.format`. That release writes the plural after every number."""
+    return LEVEL_2_TEXTS.get(code) or _COUNTED.sub(r"{\1} \2", TEXTS[code])

@@ -21,6 +21,7 @@ from hashlib import blake2b
 from itertools import product
 
 from peercron.core.schedule.times_of_day import TimesOfDay
+from peercron.units import counted
 
 EXPRESSION_LENGTH_MAX = 1_024
 
@@ -169,7 +170,7 @@ def _columns(text: str) -> list[_Column]:
         return [_Column("0", 0), *found]
     if len(found) != 6:
         raise ExpressionError(
-            f"expression: {text!r} has {len(found)} fields",
+            f"expression: {text!r} has {counted(len(found), 'field')}",
             "write five (minute hour day-of-month month day-of-week), six with seconds first, or one of "
             + " ".join(NICKNAMES),
         )

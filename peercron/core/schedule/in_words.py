@@ -26,6 +26,7 @@ from peercron.core.schedule.cron import (
     picks_by_uid,
     read_values,
 )
+from peercron.units import counted
 
 #: The text lists each time of day (08:00, 12:00 and 16:00) only if there are at most this many.
 TIMES_LISTED_MAX = 6
@@ -96,7 +97,7 @@ def likely_mistake(trigger: Trigger) -> str:
         step = text.removeprefix("*/")
         if text.startswith("*/") and step.isdecimal() and 0 < int(step) < size and size % int(step):
             rest = size % int(step)
-            last = f"1 {unit}" if rest == 1 else f"{rest} {unit}s"
+            last = counted(rest, unit)
             instead = f'every = "{step}{unit[0]}"'
             return f"*/{step} starts again at {unit} 0, so one pause is only {last}; for equal pauses write: {instead}"
     if len(fields) >= 5 and not any(field.startswith(("*", "?")) for field in (fields[-3], fields[-1])):

@@ -10,6 +10,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Run
 from peercron.core.placement import members_to_wait_for
 from peercron.core.queries.capacity import ROOM_LEVEL, places_left
+from peercron.units import counted
 
 #: Advice for a cluster in which runs wait because nodes are full.
 ADVICE = (
@@ -30,7 +31,7 @@ class Shortage:
         rows = [state.members[member_id].info for member_id in self.members if member_id in state.members]
         running = [len(state.live_attempts.get(info.id, ())) for info in rows]
         return ", ".join(
-            f"node {info.name} has {count} of at most {info.runs_max} attempts"
+            f"node {info.name} has {count} of at most {counted(info.runs_max, 'attempt')}"
             for info, count in zip(rows, running, strict=True)
         )
 

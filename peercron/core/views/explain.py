@@ -215,7 +215,7 @@ def _resources(state: ClusterState, job: Job, nodes: dict[str, str]) -> Iterator
         yield f"queue {queue}: {items.ready} ready, {items.delayed} delayed, {items.in_flight} in flight"
     if pool in state.pools:
         waiting = len(state.pool_lines.get(pool, ()))
-        yield f"pool {pool}: {pool_use(state, pool)} of {state.pools[pool]} places taken, {waiting} waiting"
+        yield f"pool {pool}: {pool_use(state, pool)} of {counted(state.pools[pool], 'place')} taken, {waiting} waiting"
     elif pool:
         yield f"there is no pool {pool}, so nothing starts; `peercron pool set {pool} SIZE` creates it"
     if target := target_of(job.definition):

@@ -32,6 +32,7 @@ from peercron.http.interfaces import CERTIFICATES, OUTPUT_COPIES, NodePort, node
 from peercron.http.peer_requests import PEERS, url_of
 from peercron.http.request_parameters import READ_PARAMETERS, fresh_state, query_flag, query_integer
 from peercron.tls.handshake_errors import reason_of, tls_errors
+from peercron.units import counted
 
 log = logging.getLogger(__name__)
 
@@ -132,7 +133,8 @@ def _marked_tail(attempt: Attempt, missing: Missing) -> str:
     """Return the end of the output, which the replicated state keeps. If output is missing, the first line says why."""
     before, text = split_tail(attempt.output_tail)
     if before:
-        return f"... {before} bytes before this are missing: {missing.cause} ...\n{text}"
+        part = counted(before, "byte before this is", "bytes before this are")
+        return f"... {part} missing: {missing.cause} ...\n{text}"
     if len(text.encode()) > OUTPUT_TAIL_BYTES_MAX - 4:  # release 0.2.0 did not say that it had cut an output
         return f"... the output before this is missing: {missing.cause} ...\n{text}"
     if not text and missing.elsewhere and attempt.state is AttemptState.LOST:

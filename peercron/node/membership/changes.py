@@ -16,6 +16,7 @@ from peercron.core.limits import ADDRESS_LENGTH_MAX
 from peercron.core.model.members import VOTING, Configuration, Role, Seat
 from peercron.errors import NoLeader, Refused
 from peercron.node.leader_requests import LeaderRequests
+from peercron.units import counted
 
 log = logging.getLogger(__name__)
 
@@ -163,8 +164,8 @@ class MembershipChanges:
         if len(voters) - len(missing) < quorum:
             raise Refused(
                 "not_ready",
-                f"without {self._name_of(seat)} the cluster has {len(voters)} voters and needs {quorum} of them, but"
-                f" {', '.join(missing)} cannot be reached: bring back or remove {missing[0]} first",
+                f"without {self._name_of(seat)} the cluster has {counted(len(voters), 'voter')} and needs {quorum},"
+                f" but {', '.join(missing)} cannot be reached: bring back or remove {missing[0]} first",
             )
 
     def _name_of(self, seat: Seat) -> str:

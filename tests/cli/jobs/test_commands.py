@@ -178,6 +178,8 @@ def test_slots_that_will_not_run_are_marked(shell: Shell) -> None:
     assert all("will not run: " in line for line in lines if "guard band" in line)
     output = shell.ok("job", "add", "b", "--schedule", "9,19,29,39,49,59 * * * * *", *added)
     assert "none of the next 20 slots will run; reason for the first: only 1000 ms of the slice will be left" in output
+    output = shell.ok("job", "add", "c", "--at", "2099-01-01T00:00:09Z", *added)
+    assert "the next slot will not run: only 1000 ms of the slice will be left" in output
 
 
 def test_add_says_what_happens_to_an_instant_in_the_past(shell: Shell) -> None:

@@ -76,6 +76,7 @@ def test_changes_of_data_do_not_displace_other_changes(state: ClusterState) -> N
     [
         (PutJob(definition("x")), ("put_job", "default/x")),
         (ApplyJobs((definition("x"), definition("y"))), ("apply_jobs", "2 jobs")),
+        (ApplyJobs((definition("x"),)), ("apply_jobs", "1 job")),
         (RecordChange("remove_member", "n1"), ("remove_member", "n1")),
         (PutKey("default", "stock", b"10"), ("put_key", "default/stock")),
         (SetPool("db", 2), ("set_pool", "db")),

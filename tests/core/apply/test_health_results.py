@@ -292,7 +292,7 @@ def test_a_node_that_fails_one_of_two_checks_is_not_eligible() -> None:
     report(state, "a", "a", well=True)
     report(state, "a", "a", well=False, check="port", detail="refused")
     assert words(health_problem(state, job(state).definition, state.members["id-a"])) == (
-        "check port: refused (reported by 1 of 1 nodes)"
+        "check port: refused (reported by 1 of 1 node)"
     )
 
 

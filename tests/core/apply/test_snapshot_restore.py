@@ -540,8 +540,8 @@ def test_a_restore_keeps_the_members_of_the_running_cluster() -> None:
     ("restore_id", "commands", "reason"),
     [
         ("r", (PutKey("default", "k", b"v"),), coded("restored_before")),
-        ("s", (PutKey("default", "k", b"v"),), coded("replaces_data", "1 jobs and 1 runs and 1 keys")),
-        ("s", (), coded("replaces_data", "1 jobs and 1 runs")),
+        ("s", (PutKey("default", "k", b"v"),), coded("replaces_data", "1 job and 1 run and 1 key")),
+        ("s", (), coded("replaces_data", "1 job and 1 run")),
     ],
 )
 def test_a_refused_restore_says_what_it_would_replace(
@@ -551,6 +551,14 @@ def test_a_refused_restore_says_what_it_would_replace(
     for command in commands:
         done(state, command)
     assert apply(state, begin(restore_id), NOW) == Refused(state.index, Refusal.CONFLICT, reason)
+
+
+def test_a_refused_restore_counts_as_release_0_2_0_does_in_level_2() -> None:
+    state = restored(running(), cluster("p"))
+    state.level = 2
+    refused = apply(state, begin("s"), NOW)
+    assert isinstance(refused, Refused)
+    assert "1 jobs and 1 runs" in refused.detail
 
 
 def test_a_cluster_without_jobs_and_keys_may_still_have_a_history() -> None:

@@ -27,7 +27,7 @@ PASSES, FULL, REFUSED = Opinion(well=True, since_ms=NOW), Opinion(False, NOW, "f
         (PORT, {"a": PASSES, "b": REFUSED, "c": PASSES}, ""),
         (PORT, {"a": PASSES, "b": REFUSED, "c": REFUSED}, "check port: refused (reported by 2 of 3 nodes)"),
         (PORT, {"b": REFUSED, "c": PASSES}, ""),
-        (PORT, {"b": REFUSED}, "check port: refused (reported by 1 of 1 nodes)"),
+        (PORT, {"b": REFUSED}, "check port: refused (reported by 1 of 1 node)"),
         (PORT, {"a": PASSES, "gone": REFUSED}, ""),
         (replace(PORT, observers=1), {"a": PASSES, "b": REFUSED}, "check port: refused (reported by 1 of 2 nodes)"),
     ],

@@ -60,6 +60,33 @@ def test_a_sequence_of_shards_that_stopped_has_the_sentence_of_0_2_0_in_level_2(
     assert stored(2, coded("order_stopped", "a", "failed")) == "a failed before it (order)"
 
 
+@pytest.mark.parametrize(
+    ("reason", "sentence"),
+    [
+        (coded("job_full", 1), "1 attempt of the job is already running (concurrency.per_job)"),
+        (coded("job_full", 2), "2 attempts of the job are already running (concurrency.per_job)"),
+        (coded("pool_full", "db", 1, 1, 1), "pool db is full: 1 of 1 place is taken, and 1 run waits ahead"),
+        (coded("dead_letter", "q", 1), "the run's item is a dead letter in q after 1 delivery"),
+        (coded("queue_not_empty", "q", 0), "queue q has 0 items; purge it first"),
+    ],
+)
+def test_a_noun_agrees_with_its_number(reason: str, sentence: str) -> None:
+    assert words(reason) == sentence
+
+
+def test_level_2_keeps_the_plural_after_one_as_release_0_2_0_does() -> None:
+    assert stored(2, coded("queue_not_empty", "q", 1)) == "queue q has 1 items; purge it first"
+    assert stored(2, coded("queue_not_empty", "q", 2_000)) == "queue q has 2000 items; purge it first"
+    assert stored(2, coded("lock_is_semaphore", "l", 1)) == "kind: lock l is in use as a semaphore of 1 permits"
+
+
+@pytest.mark.parametrize("code", [code for code, text in TEXTS.items() if re.search(r"{\d:[^}]*\|", text)])
+def test_each_sentence_with_a_singular_and_a_plural_can_be_written(code: str) -> None:
+    reason = coded(code, *[1] * 7)
+    assert not words(reason).startswith(f"{code}: 1")
+    assert "|" not in words(reason) + stored(2, reason)
+
+
 def test_each_code_in_the_source_has_a_sentence() -> None:
     source = "".join([path.read_text(encoding="utf-8") for path in Path(peercron.__file__).parent.rglob("*.py")])
     codes = re.findall(r'\bcoded\(\s*"(\w+)"|\brefuse\([\w.]+, Refusal\.\w+, "(\w+)"', source)

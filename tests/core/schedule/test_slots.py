@@ -53,6 +53,7 @@ REFUSED = (
     ("* * * *", "expression", "4 fields"),
     ("* * * * * * *", "expression", "7 fields"),
     ("", "expression", "0 fields"),
+    ("*", "expression", "1 field;"),
     ("60 * * * *", "minute", "'60' (column 1)", "0-59"),
     ("0 24 * * *", "hour", "'24' (column 3)", "0-23"),
     ("0 0 0 * *", "day-of-month", "'0' (column 5)", "1-31", "L"),

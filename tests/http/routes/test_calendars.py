@@ -35,6 +35,10 @@ def test_the_command_line_can_set_list_and_delete_calendars(shell: Shell, tmp_pa
     path = tmp_path / "days"
     path.write_text("# holidays\n2026-12-25  # Christmas\n\nsat\n")
     assert shell.ok("calendar", "set", "holidays", str(path)) == "calendar  holidays: 2 rules\n"
+    one = path.with_name("one.txt")
+    one.write_text("12-25\n")
+    assert shell.ok("calendar", "set", "holidays", str(one)) == "calendar  holidays: 1 rule\n"
+    shell.ok("calendar", "set", "holidays", str(path))
     assert shell.json("calendar", "list") == [{"name": "holidays", "days": ["2026-12-25", "sat"]}]
     assert "2026-12-25 sat" in shell.ok("calendar", "list")
     assert shell.ok("calendar", "rm", "holidays") == 'calendar "holidays" deleted\n'

@@ -267,7 +267,7 @@ async def test_health_checks_are_listed_with_their_observers(site: Site) -> None
     assert row["reason"] == "check port: no result from node n1 yet"
     await site.node.do(ReportHealth("id-n1", 1, (HealthReport(view["uid"], "port", "id-n1", False, "refused"),)))
     (row,) = (await site.get("/v1/health?job=x")).json["health"]
-    assert (row["well"], row["reason"]) == (False, "check port: refused (reported by 1 of 1 nodes)")
+    assert (row["well"], row["reason"]) == (False, "check port: refused (reported by 1 of 1 node)")
     (observation,) = row["observers"]
     assert (observation["node"], observation["well"], observation["detail"]) == ("n1", False, "refused")
     assert observation["since"].startswith("20")

@@ -11,7 +11,7 @@ async def test_a_pool_is_created_read_and_deleted(site: Site) -> None:
     await site.put_job(pool="db", overlap="allow")
     await site.run_job()
     waiting = await site.run_job()
-    assert waiting["reason"] == "pool db is full: 1 of 1 places are taken, and 0 runs wait ahead"
+    assert waiting["reason"] == "pool db is full: 1 of 1 place is taken, and 0 runs wait ahead"
     row = {"name": "db", "size": 1, "used": 1, "waiting": [waiting["id"]]}
     assert (await site.get("/v1/pools")).json == {"pools": [row]}
     assert (await site.get("/v1/pools/db")).json == row

@@ -194,7 +194,7 @@ async def test_missing_output_is_marked_with_its_size_and_the_reason(start_site:
     # Release 0.2.0 cuts the output to this length, and does not say that something is missing.
     await one.node.finish_attempt(there["id"], "y" * OUTPUT_TAIL_BYTES_MAX)
     first, _, rest = (await one.get(url_of(here["id"], "/log"))).text.partition("\n")
-    assert first == "... 3005 bytes before this are missing: node n1 has kept only the end of the output ..."
+    assert first == "... 3,005 bytes before this are missing: node n1 has kept only the end of the output ..."
     assert rest == "x" * 1_995 + "the end"
     object.__setattr__(one.node.state.members["id-n2"].info, "http", REFUSING)
     first, _, rest = (await one.get(url_of(there["id"], "/log"))).text.partition("\n")

@@ -188,7 +188,7 @@ async def test_restoring_into_a_used_cluster_needs_force(site: Site) -> None:
     before = digest(site.node.state)
     answer = await site.ask("PUT", "/v1/snapshot", FILE)
     assert (answer.status, answer.json["code"]) == (409, "conflict")
-    assert "1 jobs" in answer.json["detail"]
+    assert "1 job" in answer.json["detail"]
     state = site.node.state
     state.index -= 1  # the refused command has only raised the index
     assert digest(state) == before

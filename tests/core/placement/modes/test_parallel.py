@@ -103,7 +103,7 @@ def test_each_node_gets_a_shard_with_its_own_token() -> None:
     shards = live_shards(state, run_row(state, run_id))
     assert [each.id for each in shards] == [f"{run_id}#{n}" for n in range(3)]
     assert len({attempt_of(each).token for each in shards}) == 3
-    assert words(attempt_of(shards[0]).why) == "one shard on each of the 3 eligible nodes"
+    assert words(attempt_of(shards[0]).why) == "one shard on each eligible node, 3 in all"
 
 
 def test_the_run_ends_after_all_shards_with_one_ledger_entry() -> None:
@@ -537,9 +537,9 @@ def test_a_shard_says_why_it_runs_on_its_node() -> None:
     assert [
         words(shard_reason(definition(**changes), second)) for changes in ({"order": ("a", "b", "c")}, {"count": 4}, {})
     ] == [
-        "number 2 of the 3 nodes that run the job one after another (`order`)",
-        "one of the 3 least loaded nodes (count = 4)",
-        "one shard on each of the 3 eligible nodes",
+        "number 2 of 3 among the nodes that run the job one after another (`order`)",
+        "one of the least loaded nodes, of which the run uses 3 (count = 4)",
+        "one shard on each eligible node, 3 in all",
     ]
 
 

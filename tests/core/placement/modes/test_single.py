@@ -59,7 +59,7 @@ def test_the_least_loaded_node_is_chosen() -> None:
         load(state, name, count)
     assert chosen(state) == "b"
     job = Job("1", definition(), 1, NOW, NOW)
-    assert words(choose(state, job, run()).why) == "the least loaded of 3 nodes, with 1 attempts running"
+    assert words(choose(state, job, run()).why) == "the least loaded of 3 nodes, with 1 attempt running"
 
 
 @given(st.lists(st.integers(0, 3), min_size=1, max_size=5), st.integers(0, 99), st.integers(-1, 4))
