@@ -63,6 +63,7 @@ class Import:
             )
         node = self.options.connection().request("GET", "/v1/status").json
         if node.get("level", 1) < KEEPS_BACKGROUND:
+            _warn_of_background(jobs)
             jobs = [{key: value for key, value in job.items() if key != "background"} for job in jobs]
         document = {"version": 1, "owner": self.owner, "jobs": jobs}
         # If a line is gone, its job is deleted. But a file without any job may have been emptied by mistake, so its old
@@ -160,6 +161,15 @@ class Import:
             resume = shlex.join(["peercron", "job", "resume", *map(short_name, created)])
             message = "The new jobs are paused. When cron no longer runs their lines, resume them"
             print_message(self.options, f"{message}: {resume}")
+
+
+def _warn_of_background(jobs: Sequence[dict[str, Any]]) -> None:
+    """Name the jobs that lose `background = "keep"`. The warning goes to stderr, so every output format shows it."""
+    names = ", ".join(job["name"] for job in jobs if job.get("background") == "keep")
+    if names:
+        what = f'background = "keep" is left out of {names}: it needs peercron 0.3.0 or newer on all members'
+        print_line(f"warning: {what}; upgrade them, then import the file again", err=True)
+        print_line("Until then, processes that a run leaves in the background are killed when it ends.", err=True)
 
 
 def _summary(job: dict[str, Any]) -> str:
