@@ -87,6 +87,7 @@ from peercron.core.model.policies import Mode, Require
 from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.core.model.triggers import ConditionTrigger, EventTrigger, HookTrigger, ProbeTrigger, QueueTrigger
 from peercron.core.reasons import coded
+from peercron.core.reconciler.slice_mode import SlicePlan
 
 #: The highest level that this release supports.
 LEVEL: Final = 3
@@ -337,6 +338,8 @@ SINCE: Final[dict[Any, int]] = {
     # The audit log.
     (Proposal, "by"): 3,
     RecordChange: 3,
+    # Not replicated, but in the slice journal, which release 0.2.0 must be able to read until the level rises.
+    (SlicePlan, "cluster_pause_after_ms"): 3,
 }
 
 #: A function that returns the feature level that a value needs.

@@ -20,7 +20,7 @@ from peercron.wire.slice_mode_journal import (
     pack_records,
     unpack_records,
 )
-from peercron.wire.untyped_msgpack import pack
+from peercron.wire.untyped_msgpack import pack, unpack
 from tests.wire.random_rows import DEFINITION, SLICED, values
 
 JOB = Job("3", SLICED, revision=7, created_ms=1, updated_ms=2)
@@ -43,6 +43,13 @@ def test_slice_records_survive_a_round_trip(records: list[Record]) -> None:
 def test_a_plan_record_keeps_the_whole_job() -> None:
     whole = PlanRecord("3", 9, replace(PLAN, job=replace(JOB, definition=DEFINITION)))
     assert unpack_records(pack_records([whole])) == [whole]
+
+
+def test_a_plan_has_the_three_fields_of_release_0_2_0_unless_it_names_a_pause_of_the_cluster() -> None:
+    ((_, (_, _, fields)),) = unpack(pack_records([PlanRecord("3", 9, PLAN)]))
+    assert len(fields) == 3
+    paused = PlanRecord("3", 9, replace(PLAN, cluster_pause_after_ms=0))
+    assert unpack_records(pack_records([paused])) == [paused]
 
 
 @pytest.mark.parametrize(

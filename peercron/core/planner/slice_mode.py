@@ -19,14 +19,11 @@ from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.planner.constants import AT_ONCE, REST_MS
 from peercron.core.queries.job_nodes import slice_nodes
+from peercron.core.queries.slice_pauses import cluster_pause_after_ms, paused_entry
 from peercron.core.reasons import coded, stored
 from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, stands_for_all
 from peercron.core.schedule.slots import ScheduleError
 from peercron.core.timer_queue import TimerQueue
-
-#: The outcome of slots that come due during a pause, and the reason.
-PAUSED = (RunState.SKIPPED, coded("job_paused"))
-
 
 #: To find a node's next slot, one search examines at most this many slots. If none of them belongs to the node, the
 #: search continues when they are past.
@@ -149,7 +146,11 @@ def missing_slots(
         if slots:
             listed = slots[:SLICE_ENTRIES_PER_RECORD_MAX]
             result, paused_ms = _result(name, expected=name in shares[-1].nodes), _paused_through_ms(state, job, now_ms)
-            entries = [SliceEntry(slot_ms, *(PAUSED if slot_ms <= paused_ms else result)) for slot_ms in listed]
+            cluster_after_ms = cluster_pause_after_ms(state, job)
+            entries = [
+                paused_entry(slot_ms, cluster_after_ms) if slot_ms <= paused_ms else SliceEntry(slot_ms, *result)
+                for slot_ms in listed
+            ]
             if len(slots) == GAP_SLOTS_MAX:
                 entries[0] = stands_for_all(entries[0], after_ms)
             stored_entries = tuple([replace(entry, reason=stored(state.level, entry.reason)) for entry in entries])

@@ -18,8 +18,9 @@ from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import Share, SliceEntry, Slices, is_leaderless
 from peercron.core.queries.health_checks import health_problem
 from peercron.core.queries.misfire_and_overlap import Gap, misses
+from peercron.core.queries.slice_pauses import cluster_pause_after_ms, paused_entry
 from peercron.core.reasons import coded
-from peercron.core.schedule.slice_mode import NodeSlots, Slice, TimeLeft, slice_at, time_left
+from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, Slice, TimeLeft, slice_at, time_left
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +32,9 @@ class SlicePlan:
     job: Job
     cursor: Cursor
     slices: Slices
+    #: `job` and `cursor` include the pauses of the cluster. Paused slots after this instant lie in such a pause, and
+    #: not in a pause of the job itself.
+    cluster_pause_after_ms: int = INSTANT_NEVER
 
     def own(self, node: str) -> NodeSlots:
         """Return the slots of the job that belong to this node."""
@@ -71,7 +75,8 @@ def plan_of(state: ClusterState, uid: str) -> SlicePlan | None:
     cursor = state.cursors[uid]
     if state.paused_through_ms > cursor.paused_through_ms:
         cursor = replace(cursor, paused_through_ms=state.paused_through_ms)
-    return SlicePlan(replace(job, paused=True, pause_end_ms=0) if state.paused else job, cursor, state.slices[uid])
+    planned = replace(job, paused=True, pause_end_ms=0) if state.paused else job
+    return SlicePlan(planned, cursor, state.slices[uid], cluster_pause_after_ms(state, job))
 
 
 def local_ineligibility(state: ClusterState, plan: SlicePlan, name: str) -> str:
@@ -102,7 +107,7 @@ def decide(plan: SlicePlan, slots: Sequence[int], node: LocalNode) -> list[Slice
         assert its_slice is not None, "each slot of this node belongs to a slice"
         left = time_left(its_slice, node.now_ms, plan.job.definition.kill_grace_ms)
         if slot_ms <= paused_ms:
-            decided[slot_ms] = SliceEntry(slot_ms, RunState.SKIPPED, coded("job_paused"))
+            decided[slot_ms] = paused_entry(slot_ms, plan.cluster_pause_after_ms)
         elif (reason := _refusal(slot_ms, node)) and (left is not None or slot_ms > node.down_through_ms):
             decided[slot_ms] = SliceEntry(slot_ms, RunState.MISSED, reason)
         elif left is None:

@@ -96,10 +96,16 @@ def test_the_slots_of_a_removed_node_are_lost_because_nobody_knows_whether_they_
 
 
 @pytest.mark.parametrize(
-    ("pause", "resume"), [(PauseJob("default/job"), ResumeJob("default/job")), (PauseCluster(), ResumeCluster())]
+    ("pause", "resume", "level", "reason"),
+    [
+        (PauseJob("default/job"), ResumeJob("default/job"), 3, "the job was paused"),
+        (PauseCluster(), ResumeCluster(), 3, "the cluster was paused"),
+        (PauseCluster(), ResumeCluster(), 2, "the job was paused"),
+    ],
 )
-def test_the_slots_in_a_pause_are_skipped(pause: Command, resume: Command) -> None:
+def test_the_slots_in_a_pause_are_skipped(pause: Command, resume: Command, level: int, reason: str) -> None:
     state = cluster_with_seats("a")
+    state.level = level
     put(state, **(OF_X | {"trigger": EveryTrigger(SECOND)}))
     done(state, pause)
     paused, _ = missing_slots(state, job(state), NOW + 2 * SECOND, {})
@@ -109,6 +115,7 @@ def test_the_slots_in_a_pause_are_skipped(pause: Command, resume: Command) -> No
     assert resumed is not None
     assert [entry.outcome for entry in paused.entries] == [RunState.SKIPPED] * 2
     assert [entry.outcome for entry in resumed.entries] == [RunState.SKIPPED, RunState.SKIPPED, RunState.MISSED]
+    assert {words(entry.reason) for entry in (*paused.entries, *resumed.entries[:2])} == {reason}
 
 
 def test_slots_after_the_end_of_a_pause_are_missed_even_if_no_leader_has_resumed_the_job() -> None:

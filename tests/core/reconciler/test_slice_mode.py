@@ -137,17 +137,35 @@ def test_slots_of_a_pause_are_skipped_even_after_it() -> None:
     assert decisions(resumed, BEGIN, BEGIN + SECOND) == [("skipped", "the job was paused"), "starts"]
 
 
-def test_a_pause_of_the_cluster_also_counts_for_slices() -> None:
+@pytest.mark.parametrize(("level", "reason"), [(2, "the job was paused"), (3, "the cluster was paused")])
+def test_a_pause_of_the_cluster_also_counts_for_slices(level: int, reason: str) -> None:
     state = cluster("a")
+    state.level = level
     uid = put(state, trigger=EveryTrigger(SECOND), mode=Mode.SLICE, slice_ms=TEN).uid
     done(state, PauseCluster())
     paused = plan_of(state, uid)
     assert paused is not None
-    assert decisions(paused, BEGIN) == [("skipped", "the job was paused")]
+    assert decisions(paused, BEGIN) == [("skipped", reason)]
     done(state, ResumeCluster(), BEGIN)
     resumed = plan_of(state, uid)
     assert resumed is not None
-    assert decisions(resumed, BEGIN, BEGIN + SECOND) == [("skipped", "the job was paused"), "starts"]
+    assert decisions(resumed, BEGIN, BEGIN + SECOND) == [("skipped", reason), "starts"]
+    assert state.level == level
+
+
+def test_the_pause_of_the_job_is_named_if_the_cluster_is_paused_too() -> None:
+    state = cluster("a")
+    uid = put(state, trigger=EveryTrigger(SECOND), mode=Mode.SLICE, slice_ms=TEN).uid
+    done(state, PauseJob("default/job"))
+    done(state, PauseCluster())
+    both = plan_of(state, uid)
+    assert both is not None
+    assert decisions(both, BEGIN) == [("skipped", "the job was paused")]
+    done(state, ResumeJob("default/job"), BEGIN)
+    resumed = plan_of(state, uid)
+    assert resumed is not None
+    reasons = [reason for _, reason in decisions(resumed, BEGIN, BEGIN + SECOND)]
+    assert reasons == ["the job was paused", "the cluster was paused"]
 
 
 def test_slots_after_the_end_of_a_pause_start_without_a_leader() -> None:
@@ -160,7 +178,8 @@ def test_slots_after_the_end_of_a_pause_start_without_a_leader() -> None:
     done(state, PauseCluster())
     all_paused = plan_of(state, uid)
     assert all_paused is not None
-    assert decisions(all_paused, BEGIN, BEGIN + SECOND) == [("skipped", "the job was paused")] * 2
+    skipped = [("skipped", "the job was paused"), ("skipped", "the cluster was paused")]
+    assert decisions(all_paused, BEGIN, BEGIN + SECOND) == skipped
 
 
 def test_a_slot_is_missed_because_of_the_downtime_only_if_it_came_due_in_it() -> None:
