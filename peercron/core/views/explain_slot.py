@@ -17,7 +17,7 @@ from peercron.core.schedule.calendars import left_out
 from peercron.core.schedule.in_words import trigger_in_words
 from peercron.core.schedule.slots import next_slot, slots_between
 from peercron.core.schedule.zones import zone_named
-from peercron.units import counted, span
+from peercron.units import counted, format_instant, span
 
 #: A question about an instant covers the minute that begins there, because people leave out the seconds.
 MINUTE_MS: Final = 60_000
@@ -42,6 +42,8 @@ def explain_slot(
     rows: Sequence[HistoryRow],
     following: HistoryRow | None,
     incidents: Sequence[Incident],
+    *,
+    more_from_ms: int | None = None,
 ) -> Iterator[str]:
     """Yield the explanation in sentences.
 
@@ -52,18 +54,23 @@ def explain_slot(
         rows: the history rows of the job's slots in the minute from `at_ms` on, also of runs that are still live.
         following: the first run or slot of the job after that minute. None: there is none.
         incidents: what happened to the nodes and the cluster around that time, oldest first.
+        more_from_ms: the first slot of the minute that `rows` has no room for. None: `rows` has all of them.
     """
     zone = local_zone(job)
     if job is not None:
         yield from _slots(state, job, at_ms, zone)
     yield from _outcomes(rows, zone)
+    if more_from_ms is not None:
+        more = f"this minute has more slots or runs than these {len(rows)}"
+        yield f"{more}; to see the next ones, ask again with --at {format_instant(more_from_ms)}"
     existed = job is None or at_ms >= job.created_ms
     if not rows and existed and at_ms <= state.now_ms:
         yield "the history has neither a run nor a slot in this minute"
     if any(row.outcome != RunState.SUCCEEDED for row in rows) or (existed and not rows):
         yield from _cluster(at_ms, incidents, zone)
     if following is not None:
-        yield f"the next slot was {_outcome(following, zone)}"
+        which = "next slot" if more_from_ms is None else "first slot after this minute"
+        yield f"the {which} was {_outcome(following, zone)}"
 
 
 def _slots(state: ClusterState, job: Job, at_ms: int, zone: str) -> Iterator[str]:
@@ -77,9 +84,10 @@ def _slots(state: ClusterState, job: Job, at_ms: int, zone: str) -> Iterator[str
         yield "the job has no schedule, so no slot was planned for this minute"
         return
     schedule = trigger_in_words(trigger, job.uid) or "according to its schedule"
-    slots = slots_between(trigger, at_ms - 1, at_ms + MINUTE_MS - 1, job.uid, SLOTS_NAMED)
-    if slots:
+    found = slots_between(trigger, at_ms - 1, at_ms + MINUTE_MS - 1, job.uid, SLOTS_NAMED + 1)
+    if slots := found[:SLOTS_NAMED]:
         were = "was a slot" if len(slots) == 1 else "were slots"
+        were = f"were the first {len(slots)} slots of this minute" if len(found) > len(slots) else were
         yield f"{', '.join(_local(slot, zone) for slot in slots)} {zone} {were}: the job runs {schedule}"
         for slot, reason in left_out(job, state.calendars, slots):
             yield f"{_local(slot, zone)} is left out: {words(reason)}"

@@ -184,7 +184,7 @@ class SlotExplanation(JsonObject):
     """How a past slot ended, and why.
 
     why: sentences for people
-    runs: the runs and slots in the minute that begins at `at`
+    runs: the runs and slots in the minute that begins at `at`; if some are left out, `why` says so
     """
 
     job: Key

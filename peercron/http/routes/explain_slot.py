@@ -28,7 +28,7 @@ from peercron.past_instant_parser import past_instant
 #: Latest year that a request may name. The next slot, or the same instant in another time zone, can be in the following
 #: year, and Python has no year 10000.
 YEAR_MAX: Final = 9_998
-#: How many slots of one minute are listed.
+#: How many slots of one minute are listed, besides the live runs. The explanation says if there are more.
 SLOTS_MAX: Final = 20
 #: How many incidents around a slot are examined.
 INCIDENTS_MAX: Final = 50
@@ -48,7 +48,7 @@ async def explain_past_slot(request: web.Request) -> web.Response:
     def question(connection: sqlite3.Connection) -> dict[str, Any]:
         return {
             "known": is_known(connection, key),
-            "rows": slots_of_job(connection, key, at_ms, until_ms, SLOTS_MAX),
+            "rows": slots_of_job(connection, key, at_ms, until_ms, SLOTS_MAX + 1),
             "following": following_slot(connection, key, until_ms),
             "incidents": incidents(connection, at_ms - NEAR_MS, at_ms + NEAR_MS, INCIDENTS_MAX)[::-1],
             "missing": missing(connection, history, Window(at_ms, min(now, at_ms + NEAR_MS), (), [key])),
@@ -59,8 +59,9 @@ async def explain_past_slot(request: web.Request) -> web.Response:
         raise JobNotFound(key)
     live = [state.runs[run_id] for run_id in state.live_runs.get(job.uid, ())] if job is not None else []
     rows: list[HistoryRow] = [row_of_run(state, run) for run in live if at_ms <= run.slot_ms <= until_ms]
-    rows += found["rows"]
-    why = explain_slot(state, job, at_ms, rows, found["following"], found["incidents"])
+    rows += found["rows"][:SLOTS_MAX]
+    more_from_ms = found["rows"][SLOTS_MAX].slot_ms if len(found["rows"]) > SLOTS_MAX else None
+    why = explain_slot(state, job, at_ms, rows, found["following"], found["incidents"], more_from_ms=more_from_ms)
     body = {"job": key, "at": instant(at_ms), "why": list(why), "runs": [history_view(row, now) for row in rows]}
     return json_response(body | {"missing": found["missing"]})
 

@@ -52,6 +52,18 @@ def said(
             "2026-12-24 12:00:00, 2026-12-24 12:00:30 UTC were slots: the job runs every 30 seconds",
         ),
         (
+            EveryTrigger(10 * SECOND),
+            NOON,
+            ", ".join(f"2026-12-24 12:00:{tens}0" for tens in range(5))
+            + " UTC were the first 5 slots of this minute: the job runs every 10 seconds",
+        ),
+        (
+            EveryTrigger(12 * SECOND),
+            NOON,
+            ", ".join(f"2026-12-24 12:00:{second:02}" for second in range(0, 60, 12))
+            + " UTC were slots: the job runs every 12 seconds",
+        ),
+        (
             AtTrigger(NOON),
             NOON + 1,
             "2026-12-24 12:00:00 UTC was not a slot: the job runs once, at 2026-12-24 12:00:00 UTC",

@@ -73,6 +73,19 @@ async def test_a_short_run_is_explained_without_a_duration_of_zero(nightly: Site
     assert "succeeded within a second" in await explained(nightly, "2027-01-15 02:00")
 
 
+async def test_a_minute_with_more_slots_than_are_listed_says_where_to_continue(nightly: Site) -> None:
+    begin_ms = SLOT + 10 * MINUTE
+    nightly.node.history.file.add([row(begin_ms + second * 1_000, "backup") for second in range(21)])
+    answer = (await nightly.get("/v1/jobs/backup/slot?at=2027-01-13 02:10")).json
+    assert len(answer["runs"]) == 20
+    more, following = answer["why"][-2:]
+    assert more.startswith("this minute has more slots or runs than these 20; ")
+    assert more.endswith(" --at 2027-01-13T01:10:20Z")
+    assert following.startswith("the first slot after this minute was 2027-01-14 02:00:00")
+    assert "02:10:20: the job ran" in await explained(nightly, more.split()[-1])
+    assert "more slots" not in await explained(nightly, "2027-01-13T01:10:01Z"), "exactly 20 slots"
+
+
 async def test_a_slot_of_a_deleted_job_is_explained(nightly: Site) -> None:
     await nightly.node.do(DeleteJob("default/backup"))
     assert "the job did not run: the cluster had no leader" in await explained(nightly, "2027-01-13 01:00")
