@@ -8,14 +8,14 @@ from peercron.core.apply import ledger, placement_state
 from peercron.core.apply.alerts.problems import forget_problems
 from peercron.core.apply.calendars import unknown_calendar
 from peercron.core.apply.flows.dependency_index import flaw_of_dependencies, follow_upstreams, unfollow_upstreams
-from peercron.core.apply.flows.lifecycle import flow_to_repeat
+from peercron.core.apply.flows.lifecycle import flow_to_repeat, reopen_step
 from peercron.core.apply.health_results import drop_results_of_changed_checks, drop_results_of_job
 from peercron.core.apply.incoming_payloads import keep_payload, payload_to_repeat
 from peercron.core.apply.job_locks import leave_lock_queue
 from peercron.core.apply.jobs_by_topic import index_triggers, too_many_listeners, unindex_triggers
 from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_item_runs import move_waiting_runs
-from peercron.core.apply.runs import admit, cancel, live_runs, update_waiting_runs, waiting_runs
+from peercron.core.apply.runs import admit, cancel, live_runs, overlap_obstacle, update_waiting_runs, waiting_runs
 from peercron.core.apply.slice_mode import arrange
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -143,12 +143,26 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
         return payload
     cause = coded("cause_again", command.again) if command.again else ""
     run_id = ledger.run_id_of_request(job.uid, state.index)
-    flow = ALONE if command.alone else flow_to_repeat(state, job, command.again) if command.again else None
+    flow = ALONE if command.alone else _rejoin_flow(state, job, command.again) if command.again else None
     admit(state, job, run_id, slot_ms, manual=True, params=given, cause=cause, flow=flow)
     if payload is not None:
         keep_payload(state, run_id, payload)
     state.touch(job.uid)
     return Done(state.index, run_id)
+
+
+def _rejoin_flow(state: ClusterState, job: Job, run_id: str) -> str | None:
+    """Reopen the flow of the run to repeat, and return the flow's id. None: the run belongs to no flow that is kept.
+
+    Empty: the overlap policy will skip the new run. The flow then keeps its outcomes, because nothing runs again.
+    """
+    flow_id = flow_to_repeat(state, job, run_id)
+    if not flow_id:
+        return None
+    if overlap_obstacle(state, job):
+        return ""
+    reopen_step(state, flow_id, job)
+    return flow_id
 
 
 def _run_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[int, params.Params] | Refused:

@@ -95,20 +95,32 @@ def _make_way(state: ClusterState, job: Job, run_id: str) -> str:
     """Apply the overlap policy to the live runs of the job. Returns why the new run is skipped. Empty: it is not
     skipped.
     """
+    why_not = overlap_obstacle(state, job)
+    if not why_not and job.definition.overlap is Overlap.REPLACE:
+        for run in _overlapping_runs(state, job):
+            cancel(state, run, coded("replaced", run_id))
+    return why_not
+
+
+def overlap_obstacle(state: ClusterState, job: Job) -> str:
+    """Return why the job's overlap policy would skip a new run. Empty: it would not. Changes nothing."""
     has_room = len(state.live_runs.get(job.uid, ())) < LIVE_RUNS_PER_JOB_MAX
     if job.definition.overlap is Overlap.ALLOW and job.definition.mode is not Mode.QUEUE and has_room:
         return ""  # decided early, because looking at each live run takes time
-    live = [run for run in live_runs(state, job.uid) if not waits_for_flow(state, run)]
-    if job.definition.mode is Mode.QUEUE:
-        live = [run for run in live if run.posted]  # only runs whose items the job itself put into the queue
+    live = _overlapping_runs(state, job)
     queued = sum(run.state is RunState.QUEUED for run in live)
     decision = admission(job.definition.overlap, live=len(live), queued=queued)
     if decision is Admission.SKIP or (job.definition.mode is Mode.QUEUE and len(live) >= POSTED_RUNS_MAX):
         return _blocked_by(job.definition.overlap, live)
-    if decision is Admission.REPLACE:
-        for run in live:
-            cancel(state, run, coded("replaced", run_id))
     return ""
+
+
+def _overlapping_runs(state: ClusterState, job: Job) -> list[Run]:
+    """Return the live runs of the job that count for its overlap policy."""
+    live = [run for run in live_runs(state, job.uid) if not waits_for_flow(state, run)]
+    if job.definition.mode is Mode.QUEUE:
+        return [run for run in live if run.posted]  # only runs whose items the job itself put into the queue
+    return live
 
 
 def _make_way_for_flow(state: ClusterState, job: Job, policy: Overlap, run_id: str) -> str:

@@ -143,19 +143,18 @@ def forget_steps(state: ClusterState, flow: Flow, keys: Iterable[str]) -> None:
         state.flows[flow.id] = replace(state.flows[flow.id], results_length=flow.results_length - length)
 
 
-def flow_to_repeat(state: ClusterState, job: Job, run_id: str) -> str | None:
-    """Reopen the flow of an ended run or slot, so that the job can run again in it.
-
-    Removes the outcomes of the job and of all downstream steps. Returns the flow's id, or None if the run belongs to no
-    flow that is kept.
-    """
+def flow_to_repeat(state: ClusterState, job: Job, run_id: str) -> str:
+    """Return the id of the flow of an ended run or slot. Empty: it belongs to no flow that is kept. Changes nothing."""
     run = find_run(state, run_id)
     flow_id = run.flow if run is not None else flow_of_slot(state, job, run_id)
-    flow = reopen_flow(state, flow_id) if flow_id and state.level >= FLOWS_LEVEL else None
-    if flow is None:
-        return None
+    return flow_id if flow_id and state.level >= FLOWS_LEVEL and find_flow(state, flow_id) is not None else ""
+
+
+def reopen_step(state: ClusterState, flow_id: str, job: Job) -> None:
+    """Reopen a flow, so that the job can run again in it. Removes the outcomes of the job and of all later steps."""
+    flow = reopen_flow(state, flow_id)
+    assert flow is not None, "`flow_to_repeat` returns only flows that are kept"
     forget_steps(state, flow, (job.key, *steps_behind(state, job.key)))
-    return flow.id
 
 
 def _drop_live(state: ClusterState, flow: Flow) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
 from typing import Any
 
 import pytest
@@ -137,6 +138,25 @@ def test_a_run_repeated_with_alone_starts_no_later_steps() -> None:
     end(state, "clean_a")
     assert slots(state, "load") == [(1, "skipped")]
     assert state.runs == {}
+
+
+@pytest.mark.parametrize("name", ["extract", "load"])
+@pytest.mark.parametrize("is_live", [False, True])
+def test_a_repeated_run_that_overlap_skips_leaves_its_flow_unchanged(name: str, is_live: bool) -> None:
+    state = cluster("a")
+    put(state, "extract", trigger=EveryTrigger(SECOND))
+    add(state, "load", "extract")
+    add(state, "report", "load", overlap=Overlap.QUEUE_ALL)
+    begin(state, MONDAY)
+    monday = {each: end(state, each) for each in ("extract", "load")}
+    if not is_live:
+        end(state, "report")
+    done(state, RunJob(f"default/{name}", alone=True))
+    before = deepcopy((newest_flow(state), slots(state, "report")))
+    done(state, RunJob(f"default/{name}", again=monday[name].id))
+    assert slots(state, name) == [(1, "succeeded"), (1, "skipped")]
+    assert "overlap = forbid" in why(state, name)
+    assert (newest_flow(state), slots(state, "report")) == before
 
 
 def test_a_step_that_was_paused_during_a_flow_is_missing_in_that_flow_only() -> None:
