@@ -386,11 +386,21 @@ def _may_wait_for_flows(state: ClusterState, run: Run) -> bool:
 def _waits_as_retry(run: Run, command: Command | None) -> bool:
     """Return whether the command retries a flow from this new run, and the run waits.
 
-    Such a run waits behind the live runs of its job, whatever the overlap policy says. The policy does apply to the
-    steps that follow it, and to the retry of a single run.
+    Such a run waits behind the live runs of its job, whatever the overlap policy says. This does not exempt the
+    steps that follow it, or the retry of a single run.
     """
     is_retry = isinstance(command, RetryFlow) and run.flow == command.flow_id and run.manual
     return is_retry and run.state is RunState.QUEUED and not run.attempts and not run.shards
+
+
+def _waits_as_step(state: ClusterState, run: Run) -> bool:
+    """Return whether the run is a later step of a backfill or of a flow with a queueing `flow.overlap`, and waits.
+
+    Such a step waits behind the live runs of its job, whatever the overlap policy says.
+    """
+    flow = state.flows.get(run.flow)
+    is_step = flow is not None and flow.beside > 0 and flow.id != run.id and not run.manual
+    return is_step and run.state is RunState.QUEUED and not run.attempts and not run.shards
 
 
 def _tokens(state: ClusterState) -> Iterator[str]:
@@ -569,6 +579,7 @@ class History:
             # Runs for queue items do not wait for each other.
             new = [run_id for run_id in added if not state.runs[run_id].delivery]
             new = [run_id for run_id in new if not _waits_as_retry(state.runs[run_id], command)]
+            new = [run_id for run_id in new if not _waits_as_step(state, state.runs[run_id])]
             if not new or uid not in state.jobs:
                 continue
             posting = state.jobs[uid].definition.mode is Mode.QUEUE
@@ -576,6 +587,8 @@ class History:
             if state.jobs[uid].definition.flow.overlap is not None:
                 continue  # the overlap policy of the flow replaces that of the job
             rows = [run for run in rows if not _may_wait_for_flows(state, run)]
+            # One command can create several steps of a job. The first may start, and the others wait.
+            rows = [run for run in rows if run.id in before or not _waits_as_step(state, run)]
             match state.jobs[uid].definition.overlap:
                 case Overlap.FORBID:
                     wrong = len(rows) > 1
