@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from peercron.core.apply import runs
 from peercron.core.apply.flows import lifecycle
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
@@ -32,6 +33,7 @@ from peercron.core.queries.packed_flows import KnownFlow, flows_of, unpack_flow
 from peercron.core.queries.packed_runs import entries_of, runs_of
 from peercron.core.reasons import words
 from tests.core.builders import NOW, SECOND, cluster, done, finished, fire, job, place, put, refused
+from tests.core.invariants import History
 
 SUCCEEDED, FAILED = AttemptState.SUCCEEDED, AttemptState.FAILED
 
@@ -338,6 +340,36 @@ def test_a_flow_can_wait_until_all_steps_of_the_previous_flow_have_ended() -> No
     assert slots(state, "load") == [(1, "skipped"), (1, "succeeded")]
 
 
+def overlaps_of_a_busy_step(policy: FlowPolicy, overlap: Overlap) -> tuple[ClusterState, list[str]]:
+    """Let a flow reach `clean_a` while this job runs by hand. Return the state and the violated overlap policies."""
+    state = pipeline(flow=policy)
+    add(state, "clean_a", "extract", overlap=overlap)
+    done(state, RunJob("default/clean_a", alone=True))
+    begin(state, MONDAY)
+    history = History(live_runs=dict(state.live_runs))
+    end(state, "extract")
+    return state, [problem for problem in history.violations(state) if "overlap policy" in problem]
+
+
+@pytest.mark.parametrize("overlap", [Overlap.FORBID, Overlap.REPLACE])
+@pytest.mark.parametrize("policy", [Overlap.QUEUE_ONE, Overlap.QUEUE_ALL])
+def test_a_step_of_a_queued_flow_waits_for_the_live_run_of_its_job(policy: Overlap, overlap: Overlap) -> None:
+    state, violations = overlaps_of_a_busy_step(FlowPolicy(policy), overlap)
+    assert violations == []
+    assert not end(state, "clean_a").cancel_requested
+    assert [run.slot_ms for run in running(state, "clean_a")] == [MONDAY]
+
+
+def test_the_invariant_finds_a_step_of_a_queued_flow_that_does_not_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(runs, "turn_has_come", lambda *_: True)
+    assert overlaps_of_a_busy_step(FlowPolicy(Overlap.QUEUE_ALL), Overlap.FORBID)[1]
+
+
+def test_the_invariant_finds_a_step_of_another_flow_that_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(runs, "overlap_obstacle", lambda *_: "")
+    assert overlaps_of_a_busy_step(FlowPolicy(), Overlap.FORBID)[1]
+
+
 def test_the_first_step_can_be_repeated_while_the_next_flow_waits() -> None:
     """The next flow waits for the first one. So a repeated run of the first flow must not wait for the next flow."""
     state = pipeline(flow=FlowPolicy(Overlap.QUEUE_ALL))
@@ -395,6 +427,30 @@ def test_a_repeated_step_waits_for_the_live_run_of_its_job() -> None:
     assert [run.slot_ms for run in running(state, "extract")] == [TUESDAY]
     end(state, "extract")
     assert [run.slot_ms for run in running(state, "extract")] == [MONDAY]
+
+
+def test_the_overlap_policy_of_flows_does_not_hold_back_a_retry() -> None:
+    state = pipeline(flow=FlowPolicy(Overlap.FORBID))
+    begin(state, MONDAY)
+    monday = end(state, "extract", FAILED)
+    begin(state, TUESDAY)
+    end(state, "extract")
+    done(state, RetryFlow(monday.flow))
+    assert [run.slot_ms for run in running(state, "extract")] == [MONDAY]
+    assert [run.slot_ms for run in running(state, "clean_a")] == [TUESDAY]
+
+
+@pytest.mark.parametrize(("start", "outcome"), [("", "skipped"), ("default/clean_a", "queued")])
+def test_a_retry_waits_for_a_later_job_that_forbids_overlap_only_if_it_names_the_step(start: str, outcome: str) -> None:
+    state = pipeline()
+    add(state, "clean_a", "extract", overlap=Overlap.FORBID)
+    begin(state, MONDAY)
+    monday = end(state, "extract")
+    end(state, "clean_a", FAILED)
+    end(state, "clean_b")
+    done(state, RunJob("default/clean_a", alone=True))
+    done(state, RetryFlow(monday.flow, start))
+    assert states(newest_flow(state))["clean_a"] == outcome
 
 
 def test_a_retry_from_a_step_runs_it_although_an_earlier_step_failed() -> None:
