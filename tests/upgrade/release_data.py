@@ -47,7 +47,9 @@ class Fixture:
     def unpack_into(self, folder: Path) -> None:
         """Write one data directory per node into this folder."""
         with tarfile.open(self.data) as archive:
-            archive.extractall(folder, filter="data")
+            # Newer versions of Python warn if there is no filter. Versions before 3.11.4 ignore this attribute.
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)
+            archive.extractall(folder)
 
     @contextmanager
     def unpacked(self) -> Iterator[list[Path]]:
