@@ -82,6 +82,8 @@ class HttpAttempts:
         #: When the node's lease ends, on the clock of `lease.now`.
         self._stop_at = -math.inf
         self._timer: asyncio.TimerHandle | None = None
+        #: When the timer checks the deadlines, on the clock of `lease.now`. Infinite: no timer runs.
+        self._check_at = math.inf
 
     def launch(self, spec: AttemptSpec, task: HttpTask | TcpTask) -> None:
         key, now = (spec.run_id, spec.token), lease.now()
@@ -94,7 +96,10 @@ class HttpAttempts:
         self._work[key].add_done_callback(lambda work: self._finish(call, work))
         if spec.until is None and now >= self._stop_at:
             self._end(call, AttemptState.LOST, reasons.not_started(reasons.NO_LEASE))
-        self._end_late_calls()
+        # A check looks at all calls. So leave it to the timer, unless the timer is too late for this call.
+        ends_at = self._end_of(call)
+        if ends_at <= now or ends_at < self._check_at:
+            self._end_late_calls()
 
     def stop(self, run_id: str, token: int, reason: str) -> None:
         if call := self._calls.get((run_id, token)):
@@ -115,7 +120,7 @@ class HttpAttempts:
         """
         if self._timer is not None:
             self._timer.cancel()
-            self._timer = None
+            self._timer, self._check_at = None, math.inf
         now = lease.now()
         if now >= self._stop_at:
             self.end_all(reasons.LEASE_ENDED)
@@ -124,12 +129,15 @@ class HttpAttempts:
                 self._end(call, AttemptState.TIMED_OUT, reasons.DEADLINE_PASSED, deadline_passed=True)
             elif now >= call.timeout_at:
                 self._end(call, AttemptState.TIMED_OUT, reasons.timed_out(call.spec.timeout_ms / 1_000))
-        waiting = [call for call in self._calls.values() if call.forced_end is None]
-        ends = [self._stop_at for call in waiting if not call.spec.outlives_session]
-        next_end = min([*ends, *(call.ends_at for call in waiting)], default=math.inf)
+        ends = (self._end_of(call) for call in self._calls.values() if call.forced_end is None)
+        next_end = min(ends, default=math.inf)
         if math.isfinite(next_end):
-            wait_s = min(WAIT_S_MAX, next_end - now)
-            self._timer = asyncio.get_running_loop().call_later(wait_s, self._end_late_calls)
+            self._check_at = min(now + WAIT_S_MAX, next_end)
+            self._timer = asyncio.get_running_loop().call_later(self._check_at - now, self._end_late_calls)
+
+    def _end_of(self, call: _Call) -> float:
+        """Return when the call must end if the lease is not extended, on the clock of `lease.now`."""
+        return call.ends_at if call.spec.outlives_session else min(call.ends_at, self._stop_at)
 
     def end_all(self, reason: str) -> None:
         """End all calls, except those that may outlive a session."""

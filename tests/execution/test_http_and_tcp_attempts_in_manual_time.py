@@ -196,3 +196,25 @@ def test_a_renewed_lease_replaces_the_timer(calls: Calls, monkeypatch: pytest.Mo
     calls.run(renew)
     assert len(calls.ended) == 1
     assert len(reads) < 200, "each second, the node looks once for calls that are late"
+
+
+def further_call(number: int, timeout_ms: int = 0) -> AttemptSpec:
+    fields: dict[str, Any] = {"attempt": 1, "job_key": "j", "slot_ms": 0, "task": TASK, "kill_grace_ms": 0, "env": {}}
+    return AttemptSpec(run_id=f"further/{number}", token=100 + number, timeout_ms=timeout_ms, **fields)
+
+
+def test_a_further_call_with_a_shorter_timeout_ends_in_time(calls: Calls) -> None:
+    calls.run(lambda attempts: attempts.launch(further_call(1, timeout_ms=300), TASK))
+    assert [(at_s, ended.outcome) for at_s, ended in calls.ended] == [
+        (0.3, AttemptState.TIMED_OUT),
+        (5.0, AttemptState.SUCCEEDED),
+    ]
+
+
+def test_a_launch_does_not_look_at_all_running_calls(calls: Calls, monkeypatch: pytest.MonkeyPatch) -> None:
+    looked_at: list[object] = []
+    end_of = HttpAttempts._end_of
+    monkeypatch.setattr(HttpAttempts, "_end_of", lambda self, call: looked_at.append(call) or end_of(self, call))
+    calls.run(lambda attempts: [attempts.launch(further_call(n), TASK) for n in range(100)], seconds=0.5)
+    assert len(calls.ended) == 101
+    assert len(looked_at) < 2 * 101
