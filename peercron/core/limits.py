@@ -16,6 +16,9 @@ NODE_RUNS_MAX_MAX = 8_192
 #: Attempts that were assigned to a node and have not started yet. At this limit, the node gets no more attempts until
 #: one of them has started or ended.
 NODE_UNSTARTED_MAX = 16
+#: For NODE_UNSTARTED_MAX, this many HTTP or TCP calls count as one attempt. Calls start no process, so they cannot take
+#: the processors away from the node.
+CALLS_PER_UNSTARTED = 4
 #: When a command makes room on a node, it tries to start at most this many of the runs that wait for this node. The
 #: planner tries the others.
 ROOM_TRIES_MAX = 4

@@ -14,13 +14,14 @@ from peercron.clock import Clock
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.commands import AttemptFinished, AttemptReady, AttemptStarted, Command, Contend
 from peercron.core.commands.runs import NEVER_STARTED
+from peercron.core.limits import CALLS_PER_UNSTARTED
 from peercron.core.model.job_tasks import ClassTask, CommandTask
 from peercron.core.model.jobs import Definition
 from peercron.core.model.params import variable
 from peercron.core.model.policies import Mode, OnDisconnect
 from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.core.placement.shard_actions import does_work_of_slot
-from peercron.core.queries.capacity import room_on
+from peercron.core.queries.capacity import is_call, room_on
 from peercron.core.queries.incoming_payloads import event_variables, payload_of, with_payload
 from peercron.core.queries.queue_item_runs import with_item
 from peercron.core.reasons import words
@@ -60,6 +61,7 @@ SHORT_S: Final = 0.25
 DETAILS_LEVEL: Final = 3
 #: Used instead of SHORT_S while this node can take no more attempts. The reason may be that too many of its attempts
 #: have not started, as far as the cluster knows. Then the report of a start makes room for another attempt.
+#: An HTTP or TCP call takes less room, so the report of its start waits CALLS_PER_UNSTARTED times as long.
 SHORT_WITHOUT_ROOM_S: Final = 0.02
 #: After the end of an attempt was reported, further ends within this time are reported together, because each log entry
 #: costs time.
@@ -147,9 +149,17 @@ class Reconciler:
         if state.level < DETAILS_LEVEL:
             self._background(self._report_start(command))
             return
-        delay_s = SHORT_S if room_on(state, self._member_id) else SHORT_WITHOUT_ROOM_S
-        timer = asyncio.get_running_loop().call_later(delay_s, self._report_start_now, run_id, token)
+        timer = asyncio.get_running_loop().call_later(
+            self._start_delay_s(run_id), self._report_start_now, run_id, token
+        )
         self._starts[run_id, token] = command, timer
+
+    def _start_delay_s(self, run_id: str) -> float:
+        state = self._machine.state
+        if room_on(state, self._member_id):
+            return SHORT_S
+        run = state.runs.get(run_id)
+        return SHORT_WITHOUT_ROOM_S * (CALLS_PER_UNSTARTED if run is not None and is_call(run) else 1)
 
     def _report_ready(self, run_id: str, token: int) -> None:
         """Report that an attempt is prepared, and waits for the other shards of its run."""

@@ -14,7 +14,8 @@ from peercron.core.apply import apply
 from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands import AttemptFinished, AttemptReady, AttemptStarted, CancelRun, Command, Contend
 from peercron.core.feature_level import level_of
-from peercron.core.limits import NODE_UNSTARTED_MAX
+from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_UNSTARTED_MAX
+from peercron.core.model.job_tasks import HttpTask
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import AttemptState
 from peercron.errors import NoLeader
@@ -23,6 +24,7 @@ from peercron.node import reconciler as dispatching
 from peercron.node.reconciler import Reconciler
 from peercron.state_machine import StateMachine
 from tests.core.builders import NOW, cluster, fired, put
+from tests.manual_time_loop import run_in_manual_time
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 DETAILS_LEVEL = 3
@@ -152,6 +154,27 @@ async def test_starts_are_reported_sooner_while_the_node_is_full(monkeypatch: py
             await asyncio.sleep(0)
     assert [type(report) for report in stage.reports] == [AttemptStarted]
     stage.reconciler.close()
+
+
+@pytest.mark.parametrize(
+    ("changes", "runs", "delay_s"),
+    [
+        ({}, NODE_UNSTARTED_MAX - 1, 0.25),
+        ({}, NODE_UNSTARTED_MAX, 0.02),
+        ({"task": HttpTask("GET", "http://localhost/")}, CALLS_PER_UNSTARTED * NODE_UNSTARTED_MAX - 1, 0.25),
+        ({"task": HttpTask("GET", "http://localhost/")}, CALLS_PER_UNSTARTED * NODE_UNSTARTED_MAX, 0.08),
+    ],
+)
+def test_the_delay_of_a_reported_start_depends_on_the_room_that_it_makes(changes, runs, delay_s) -> None:
+    async def test() -> None:
+        stage = Stage(runs, **changes)
+        stage.start(next(iter(stage.running)))
+        await asyncio.sleep(delay_s - 0.001)
+        assert stage.reports == []
+        await asyncio.sleep(0.002)
+        assert [type(report) for report in stage.reports] == [AttemptStarted]
+
+    run_in_manual_time(test())
 
 
 async def test_a_stopping_node_gives_back_an_at_most_once_run_that_it_has_not_started() -> None:

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import NODE_RUNS_MAX, NODE_UNSTARTED_MAX
+from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_RUNS_MAX, NODE_UNSTARTED_MAX
+from peercron.core.model.job_tasks import HttpTask, TcpTask
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.queries.locks import waiter_id_of
@@ -44,15 +45,22 @@ def room_on(state: ClusterState, member_id: str) -> int:
 
     A member is full while it has as many live attempts as its setting `runs_max` allows. It is also full while
     NODE_UNSTARTED_MAX of these attempts have not started. Without this second limit, a burst of attempts could keep a
-    slow node so busy that its session expires.
+    slow node so busy that its session expires. For the second limit, CALLS_PER_UNSTARTED calls count as one attempt.
     """
     if state.level < ROOM_LEVEL:
         return NODE_RUNS_MAX
-    room = NODE_UNSTARTED_MAX - _counts(state).get(_unstarted_key(member_id), 0)
+    counts = _counts(state)
+    processes, calls = counts.get(_processes_key(member_id), 0), counts.get(_calls_key(member_id), 0)
+    room = NODE_UNSTARTED_MAX - processes - calls // CALLS_PER_UNSTARTED
     if room <= 0:
         return 0
     places = places_left(state, member_id)
     return max(0, places) if places < room else room
+
+
+def is_call(run: Run) -> bool:
+    """Return whether the run's attempts are HTTP or TCP calls. False: they are processes, or the run has had none."""
+    return run.definition is not None and isinstance(run.definition.task, HttpTask | TcpTask)
 
 
 def has_room_for(state: ClusterState, run_id: str, member_id: str) -> bool:
@@ -123,7 +131,7 @@ def count_as_started(state: ClusterState, run: Run) -> None:
     """Stop counting the run's live attempt as unstarted. Call this before the attempt's state changes."""
     attempt = run.live_attempt
     if state.occupied is not None and attempt is not None and attempt.state is AttemptState.ASSIGNED:
-        _decrement(state.occupied, _unstarted_key(attempt.member))
+        _decrement(state.occupied, _unstarted_key(run, attempt.member))
 
 
 def count_all(state: ClusterState) -> dict[str, int]:
@@ -148,7 +156,7 @@ def _keys(run: Run, member_id: str) -> Iterator[str]:
     if run.definition is not None and run.definition.pool:
         yield _pool_key(run.definition.pool)
     if run.live_attempt is not None and run.live_attempt.state is AttemptState.ASSIGNED:
-        yield _unstarted_key(member_id)
+        yield _unstarted_key(run, member_id)
 
 
 def _decrement(counts: dict[str, int], key: str) -> None:
@@ -157,8 +165,16 @@ def _decrement(counts: dict[str, int], key: str) -> None:
         del counts[key]
 
 
-def _unstarted_key(member_id: str) -> str:
+def _unstarted_key(run: Run, member_id: str) -> str:
+    return _calls_key(member_id) if is_call(run) else _processes_key(member_id)
+
+
+def _processes_key(member_id: str) -> str:
     return f"\r{member_id}"
+
+
+def _calls_key(member_id: str) -> str:
+    return f"\t{member_id}"
 
 
 def _pool_key(name: str) -> str:

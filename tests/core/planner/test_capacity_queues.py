@@ -29,9 +29,16 @@ from peercron.core.commands import (
 )
 from peercron.core.doctor.finding import Severity
 from peercron.core.doctor.jobs import WAITS_LONG_MS, of_full_nodes, of_waiting
-from peercron.core.limits import BARRIER_MS_MAX, NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_UNSTARTED_MAX
+from peercron.core.limits import (
+    BARRIER_MS_MAX,
+    CALLS_PER_UNSTARTED,
+    NODE_RUNS_MAX,
+    NODE_RUNS_MAX_MAX,
+    NODE_UNSTARTED_MAX,
+)
 from peercron.core.model.health_checks import Check, EndpointProbe
 from peercron.core.model.health_results import HealthReport
+from peercron.core.model.job_tasks import HttpTask, TcpTask
 from peercron.core.model.jobs import Job
 from peercron.core.model.locks import Claim
 from peercron.core.model.policies import Concurrency, Mode, Overlap, Retry
@@ -105,6 +112,34 @@ def test_no_more_runs_are_proposed_than_there_is_room_for() -> None:
             refusals += isinstance(verdict, Refused)
             planner.settle(command, verdict)
     assert (len(live(state, "a")), refusals) == (NODE_UNSTARTED_MAX, 0)
+
+
+@pytest.mark.parametrize("task", [HttpTask("GET", "http://localhost/"), TcpTask("localhost", 9)])
+def test_a_node_gets_more_unstarted_calls_than_commands(task: HttpTask | TcpTask) -> None:
+    state, most = cluster("a"), CALLS_PER_UNSTARTED * NODE_UNSTARTED_MAX
+    planner = burst(state, most + 9, task=task)
+    assert len(live(state, "a")) == most
+    start(state, live(state, "a")[0])
+    done(state, finished(state.runs[live(state, "a")[1]]))
+    apply_plans(state, planner)
+    assert len(live(state, "a")) == most + 1
+    assert list(violations(state)) == []
+
+
+def test_unstarted_calls_and_commands_share_the_room_of_a_node() -> None:
+    state = cluster("a")
+    for n in range(3 * CALLS_PER_UNSTARTED):
+        put(state, f"call-{n}", trigger=ManualTrigger(), task=HttpTask("GET", "http://localhost/"))
+        done(state, RunJob(f"default/call-{n}"))
+    calls = live(state, "a")
+    planner = burst(state, NODE_UNSTARTED_MAX)
+    assert len(live(state, "a")) == len(calls) + NODE_UNSTARTED_MAX - 3
+    put(state, "call-0", trigger=ManualTrigger())  # the job becomes a command, but its live attempt is still a call
+    for run_id in calls:
+        start(state, run_id)
+    apply_plans(state, planner)
+    assert len(live(state, "a")) == len(calls) + NODE_UNSTARTED_MAX
+    assert list(violations(state)) == []
 
 
 def test_a_started_attempt_makes_room_until_the_node_is_full() -> None:
