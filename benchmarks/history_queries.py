@@ -31,10 +31,10 @@ from peercron.core.command_result import Done
 from peercron.core.commands import AttemptFinished, Command, Fire, OpenSession, PutJob
 from peercron.core.feature_level import LEVEL
 from peercron.core.limits import LEDGER_KEPT_PER_JOB, RECENT_RUNS_KEPT
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import MemberInfo
 from peercron.core.model.runs import AttemptState, RunState
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
 from peercron.history.failed_slots import open_troubles, usual_durations
 from peercron.history.history_file import HistoryFile, Retention

@@ -41,11 +41,11 @@ from peercron.core.commands import (
     PutKey,
 )
 from peercron.core.limits import LEDGER_KEPT, LEDGER_KEPT_PER_JOB
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import MemberInfo
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.reconciler.attempts import CancelUnstarted, ReportStart, Start, Stop, decide

@@ -15,10 +15,10 @@ from peercron.core.apply.ledger import record_run
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RECENT_RUNS_KEPT
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.jobs import Cursor, Definition, Job
 from peercron.core.model.members import Configuration
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.core.schedule.slots import next_slot
 from peercron.node.open_data_dir import founders

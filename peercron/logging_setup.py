@@ -16,8 +16,8 @@ from typing import Any, TextIO
 
 from peercron.clock import Clock, SystemClock
 from peercron.config.settings import Settings
+from peercron.control_characters import printable
 from peercron.recent_warnings import PROBLEMS, extra_fields
-from peercron.terminal_text import printable
 from peercron.units import format_instant
 
 #: A message that clients can trigger again and again is logged at most once in this time.

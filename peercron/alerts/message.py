@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
+from peercron.control_characters import printable
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OF_JOBS, OF_NODES, Notice, NoticeKind, Problem, ProblemKind
 from peercron.core.model.runs import Run, RunState
@@ -17,7 +18,6 @@ from peercron.core.queries.packed_runs import find_run, has_outcome, unpack_entr
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import zone_named
 from peercron.core.views.json_rows import instant
-from peercron.terminal_text import printable
 from peercron.units import counted
 
 #: A message describes at most this many notices in detail. Further notices appear only as titles.

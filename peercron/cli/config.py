@@ -8,9 +8,9 @@ from typing import Any
 
 import click
 
-from peercron.cli.node import node_options
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_rows
+from peercron.cli.run_node import node_options
 from peercron.errors import ConfigError
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from peercron.address_lookup import HTTP_PORT, default_addresses
+from peercron.default_addresses import HTTP_PORT, default_addresses
 from peercron.text_decoding import TextError, decode_text
 
 if TYPE_CHECKING:

@@ -67,7 +67,7 @@ def follow(
 
 def read_rows(connection: Connection, path: str, params: Mapping[str, str]) -> Iterator[Row]:
     """Yield the rows of one streaming response. Raises Compacted or NoLeader if the node ends it with an error."""
-    from peercron.client.responses import STREAM_SILENCE_S, parse_stream_line
+    from peercron.client.errors import STREAM_SILENCE_S, parse_stream_line
 
     rest = b""
     for piece in connection.stream(path, params=params, silence_s=STREAM_SILENCE_S):

@@ -17,11 +17,11 @@ from peercron.errors import PeercronError
 from peercron.version import __version__
 
 COMMANDS = {
-    "node": LazyCommand("peercron.cli.node:node", "Run a node in the foreground. Short form: peercron --peers …"),
+    "node": LazyCommand("peercron.cli.run_node:node", "Run a node in the foreground. Short form: peercron --peers …"),
     "demo": LazyCommand("peercron.cli.demo:demo", "Run a cluster with sample jobs on this machine."),
     "status": LazyCommand("peercron.cli.status:status", "Show the leader, the quorum and the members."),
     "top": LazyCommand("peercron.cli.top:top", "Show runs, queues, locks and events on a live screen."),
-    "report": LazyCommand("peercron.cli.history.report:report", "Show what has happened since last evening."),
+    "report": LazyCommand("peercron.cli.history.activity_report:report", "Show what has happened since last evening."),
     "doctor": LazyCommand("peercron.cli.doctor:doctor", "Find problems of the cluster, and say how to solve them."),
     "job": LazyCommand("peercron.cli.jobs.commands:job", "Manage jobs: add, apply, list, run, pause, explain, …"),
     "run": LazyCommand("peercron.cli.runs:run", "Show, cancel and retry runs, and read their output."),

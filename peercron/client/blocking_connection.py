@@ -13,10 +13,7 @@ from threading import Event
 from typing import Any, TypeVar
 from urllib.parse import SplitResult, urlencode, urlsplit
 
-from peercron.client.failover import PAUSE_S, Failover
-from peercron.client.idempotency import STATUS, key_header, retry_header
-from peercron.client.request_encoding import Request, authorization, encode_body
-from peercron.client.responses import (
+from peercron.client.errors import (
     NODE_HEADER,
     SAFE,
     error_of,
@@ -25,6 +22,9 @@ from peercron.client.responses import (
     no_response_error,
     reason_of,
 )
+from peercron.client.failover import PAUSE_S, Failover
+from peercron.client.idempotency import STATUS, key_header, retry_header
+from peercron.client.request_encoding import Request, authorization, encode_body
 from peercron.clock import Clock, SystemClock
 from peercron.errors import (
     Busy,

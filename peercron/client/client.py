@@ -6,8 +6,7 @@ import os
 from collections.abc import AsyncGenerator, Sequence
 from types import TracebackType
 
-from peercron.address_lookup import application_addresses
-from peercron.client.background_requests import UnfinishedRequests
+from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.connection import AsyncConnection
 from peercron.client.events import stream_events
 from peercron.client.jobs import Jobs
@@ -19,6 +18,7 @@ from peercron.client.queues import Queue
 from peercron.client.request_encoding import seconds
 from peercron.client.session import SessionManager
 from peercron.client.state import State
+from peercron.default_addresses import application_addresses
 from peercron.errors import ConfigError, Problem
 from peercron.text_decoding import TextError, decode_text
 from peercron.units import Duration

@@ -14,11 +14,7 @@ import aiohttp
 from yarl import URL
 
 from peercron.client.blocking_connection import Answer, is_base_url
-from peercron.client.failover import PAUSE_S, Failover
-from peercron.client.frame_connections import FrameConnections
-from peercron.client.idempotency import IDEMPOTENCY_LEVEL, STATUS
-from peercron.client.request_encoding import Request, authorization, encode_body
-from peercron.client.responses import (
+from peercron.client.errors import (
     CUT_OFF,
     NODE_HEADER,
     NOT_HTTP,
@@ -30,6 +26,10 @@ from peercron.client.responses import (
     no_response_error,
     reason_of,
 )
+from peercron.client.failover import PAUSE_S, Failover
+from peercron.client.frame_connections import FrameConnections
+from peercron.client.idempotency import IDEMPOTENCY_LEVEL, STATUS
+from peercron.client.request_encoding import Request, authorization, encode_body
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Problem, Unreachable
 from peercron.requests_over_websocket import PATH as FRAMES_PATH
 

@@ -8,9 +8,9 @@ from contextlib import aclosing
 from typing import Any, Final
 
 from peercron.client.connection import AsyncConnection
+from peercron.client.errors import parse_stream_line
 from peercron.client.json_types import EventView
 from peercron.client.leases import TRANSIENT
-from peercron.client.responses import parse_stream_line
 from peercron.errors import NoLeader, Unreachable
 
 #: Pause before a broken stream is resumed.

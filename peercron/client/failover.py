@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from peercron.client.responses import more_informative
+from peercron.client.errors import more_informative
 from peercron.errors import PeercronError, Unreachable
 
 #: Pause between two rounds over all addresses.

@@ -13,8 +13,8 @@ import aiohttp
 import msgspec
 from yarl import URL
 
+from peercron.client.errors import TIMED_OUT, no_response_error, reason_of
 from peercron.client.request_encoding import Request, encode_body
-from peercron.client.responses import TIMED_OUT, no_response_error, reason_of
 from peercron.errors import PeercronError, Unreachable
 from peercron.requests_over_websocket import (
     ACCEPTED,

@@ -7,7 +7,7 @@ import secrets
 from collections.abc import Mapping
 from typing import Final
 
-from peercron.client.responses import SAFE
+from peercron.client.errors import SAFE
 
 #: Lowest feature level of a cluster that honours Idempotency-Key.
 IDEMPOTENCY_LEVEL: Final = 2

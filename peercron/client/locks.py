@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, Final, TypedDict
 
-from peercron.client.background_requests import UnfinishedRequests
+from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.connection import AsyncConnection
 from peercron.client.leases import TRANSIENT, Grant, Lease, OnLost, RenewedLease
 from peercron.client.request_encoding import format_duration, name_path, seconds

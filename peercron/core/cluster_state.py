@@ -23,10 +23,10 @@ from peercron.core.model.leases import Lease
 from peercron.core.model.locks import Grant, Lock, Waiter
 from peercron.core.model.members import Invitation, Member, Seat
 from peercron.core.model.message_queues import Delivery, Item, Queue, QueueIndex
-from peercron.core.model.placement_state import Incumbent, Place, Wellness
-from peercron.core.model.restore_progress import Stage
+from peercron.core.model.placement_history import Incumbent, Place, Wellness
 from peercron.core.model.runs import Run
 from peercron.core.model.slice_mode import Slices
+from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.tokens import Token
 
 #: Kinds of events that the history file keeps, because they can explain what happened to runs.
@@ -141,7 +141,7 @@ class ClusterState:
     #: Job uid -> (check, member id of the checked node, member id of the observer) -> result. A result is dropped when
     #: the session of its observer expires.
     health: dict[str, dict[tuple[str, str, str], Opinion]] = field(default_factory=dict)
-    #: Topic -> uid of a job that listens to the topic -> revision of the job. See `queries.trigger_topics`.
+    #: Topic -> uid of a job that listens to the topic -> revision of the job. See `queries.jobs_by_topic`.
     listening: dict[str, dict[str, int]] = field(default_factory=dict)
     #: Index of the last command that may have changed the health checks or the probe of a job.
     watch_revision: int = 0
@@ -228,7 +228,7 @@ class ClusterState:
     #: Job uid -> the last ended flows that began with this job, packed, oldest first (absent: none).
     ended_flows: dict[str, tuple[bytes, ...]] = field(default_factory=Table)
     #: Member id -> run id -> index at which the run began to wait for room on the member (absent: no run waits). A run
-    #: can wait for several members. See `apply.capacity_queues`.
+    #: can wait for several members. See `apply.node_capacity_queues`.
     room_queues: dict[str, dict[str, int]] = field(default_factory=dict)
 
     #: Problem id -> open problem. See `apply.alerts.problems.problem_id`.

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from peercron.address import beside, is_local, own_address, split_address
-from peercron.address_lookup import set_application_addresses
 from peercron.client import Client
+from peercron.default_addresses import set_application_addresses
 from peercron.embedded.node_enabled import VARIABLE, is_enabled
 from peercron.embedded.peers import read_peers
 from peercron.errors import ConfigError, PeercronError, Problem

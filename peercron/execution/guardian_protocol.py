@@ -21,7 +21,7 @@ class Launch(TypedDict):
     argv: list[str]
     #: Text for /bin/sh.
     shell: str
-    #: [name, source, value] of each entry, as in `core.model.job_tasks.EnvEntry`.
+    #: [name, source, value] of each entry, as in `core.model.task_kinds.EnvEntry`.
     env: list[list[str]]
     cwd: str
     user: str

@@ -20,8 +20,8 @@ from pathlib import Path
 from aiohttp import ClientError, ClientSession, ServerTimeoutError
 
 from peercron.clock import Clock
-from peercron.core.model.job_tasks import HttpTask, TcpTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import HttpTask, TcpTask
 from peercron.execution import lease, reasons
 from peercron.execution.http_request import open_session, send_request
 from peercron.execution.interfaces import AttemptResult, AttemptSpec

@@ -7,7 +7,7 @@ import json
 from contextlib import suppress
 from typing import Any
 
-from peercron.core.model.job_tasks import HttpTask
+from peercron.core.model.task_kinds import HttpTask
 
 
 def flaw_of_response(task: HttpTask, body: bytes, charset: str | None) -> str:

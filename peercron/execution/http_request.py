@@ -11,7 +11,7 @@ from aiohttp import AddrInfoType, ClientResponse, ClientSession, ClientTimeout, 
 from multidict import CIMultiDict
 from yarl import URL
 
-from peercron.core.model.job_tasks import HttpTask
+from peercron.core.model.task_kinds import HttpTask
 from peercron.execution.http_expectations import flaw_of_response
 from peercron.execution.limits import (
     CONNECT_S_MAX,

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
 from peercron.config.settings import OUTPUT_BYTES_MAX
-from peercron.core.model.job_tasks import Task
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import Task
 from peercron.execution.limits import RUNNING_MAX
 
 

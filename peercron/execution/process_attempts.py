@@ -15,8 +15,8 @@ from typing import Any
 from urllib.parse import quote
 
 from peercron.clock import Clock
-from peercron.core.model.job_tasks import Background, ClassTask, CommandTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import Background, ClassTask, CommandTask
 from peercron.execution import reasons
 from peercron.execution.guardian_protocol import Launch, encode
 from peercron.execution.guardian_restart import GuardianRestarter

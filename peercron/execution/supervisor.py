@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import assert_never
 
 from peercron.clock import Clock
-from peercron.core.model.job_tasks import ClassTask, CommandTask, HttpTask, TcpTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, TcpTask
 from peercron.execution import reasons
 from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any, Final, cast
 
-from peercron.core.model.job_tasks import ClassTask
+from peercron.core.model.task_kinds import ClassTask
 from peercron.execution.application_calls import VARIABLE as APPLICATION
 from peercron.execution.guardian_protocol import Launch
 from peercron.execution.interfaces import AttemptSpec, ExecutionConfig, ImportedModule

@@ -6,8 +6,7 @@ import sqlite3
 from typing import Any, Final
 
 from peercron.core.model.runs import RunState
-from peercron.core.views.json_rows import instant
-from peercron.core.views.report import (
+from peercron.core.views.activity_report import (
     longest_running,
     node_lines,
     problem_lines,
@@ -15,9 +14,10 @@ from peercron.core.views.report import (
     trouble_lines,
     waiting_lines,
 )
+from peercron.core.views.json_rows import instant
 from peercron.history.failed_slots import open_troubles, usual_durations
 from peercron.history.queries import Window, count_jobs, count_outcomes, incidents
-from peercron.http.history_answers import missing
+from peercron.http.history_queries import missing
 from peercron.http.interfaces import NodePort
 
 #: Maximum number of lines about failed and missed slots. A job has at most one line of each kind.

@@ -27,12 +27,12 @@ from peercron.http.background.output_sender import send_outputs
 from peercron.http.background.problem_watcher import watch_problems
 from peercron.http.commit import check_idempotency_headers
 from peercron.http.connection_limits import CONNECTIONS, Connections, connections_max, watch_connection
-from peercron.http.cross_origin import reject_cross_origin
 from peercron.http.disconnects import DISCONNECTS, DisconnectMonitor
 from peercron.http.errors import SERVER_LOG, BadRequest, handle_errors, tls_required_response
 from peercron.http.interfaces import CERTIFICATES, CLOCK, NODE, OUTPUT_COPIES, NodePort
 from peercron.http.lock_waiters import abandoned_waiters
-from peercron.http.peer_requests import PEER_CONNECT_S, PEERS
+from peercron.http.origin_and_host_checks import reject_cross_origin
+from peercron.http.outgoing_session import PEER_CONNECT_S, PEERS
 from peercron.http.queue_waiters import queue_waiters
 from peercron.http.request_parameters import Handler, Route, allows_stale, check_names
 from peercron.http.response import LAST_CHANGES, LastChanges, add_headers

@@ -18,7 +18,7 @@ from peercron.core.model.tokens import KnownTokens
 from peercron.counters import Counters, Gauges
 from peercron.execution.output_copies import OutputCopies
 from peercron.history.history_file import Answer, Gap, Question
-from peercron.node.imported_jobs import ModuleResult
+from peercron.node.jobs_from_modules import ModuleResult
 from peercron.tls.certificates import NodeCertificates
 
 

@@ -9,9 +9,9 @@ from typing import Any
 from peercron.alerts.mail import invalid_address
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INSTANT_MS_MAX
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.policies import NOBODY, SIDE_BY_SIDE, Overlap
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import TIMED, AtTrigger, CronTrigger, ManualTrigger, Trigger
 from peercron.core.placement.eligibility import is_candidate
 from peercron.core.queries.misfire_and_overlap import window_ms

@@ -14,10 +14,10 @@ from peercron.core.doctor.finding import Finding, critical, note, warning
 from peercron.core.histogram import Histogram
 from peercron.core.limits import CLOCK_BOUND_MS
 from peercron.core.model.alerts import ChannelKind
-from peercron.core.model.job_tasks import CommandTask
+from peercron.core.model.task_kinds import CommandTask
 from peercron.counters import Counters, Gauges
-from peercron.http.findings_from_log import logged_findings
 from peercron.http.interfaces import NodePort
+from peercron.http.logged_warning_findings import logged_findings
 from peercron.recent_warnings import PROBLEMS
 from peercron.units import counted
 

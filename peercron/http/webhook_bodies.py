@@ -14,8 +14,8 @@ from peercron.core.limits import (
     PARAMS_BYTES_MAX,
     PARAMS_MAX,
 )
-from peercron.core.model.job_tasks import HttpTask, Task
 from peercron.core.model.params import Params, flaw, variable
+from peercron.core.model.task_kinds import HttpTask, Task
 from peercron.core.reasons import words
 from peercron.errors import ConfigError, Problem
 from peercron.http.errors import BadRequest

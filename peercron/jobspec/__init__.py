@@ -1,6 +1,6 @@
 """Converts jobs between the form that people write (jobs.toml, JSON bodies) and the definitions of `peercron.core`.
 
-The modules `triggers`, `job_tasks`, `modes`, `policies` and `health_checks` each read and render one part of a job.
+The modules `triggers`, `task_kinds`, `modes`, `policies` and `health_checks` each read and render one part of a job.
 `parse` and `render` put the parts together.
 
 >>> spec = read_job({"name": "hello", "every": "5s", "shell": "echo hello"})

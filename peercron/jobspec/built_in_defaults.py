@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.jobs import Definition
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import ManualTrigger
 
 DEFAULTS: Final = Definition(name="default", trigger=ManualTrigger(), task=CommandTask())

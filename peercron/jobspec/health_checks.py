@@ -19,9 +19,9 @@ from peercron.core.model.health_checks import (
     ProcessProbe,
     UrlProbe,
 )
-from peercron.jobspec.job_tasks import read_statuses
 from peercron.jobspec.problems import AddProblem, duration_ms, exactly_one_of
 from peercron.jobspec.schema import CheckTable, CheckUrlTable, ProcessTable, ServiceTable
+from peercron.jobspec.task_kinds import read_statuses
 from peercron.units import format_duration
 
 _PROBES: Final = ("process", "service", "endpoint")

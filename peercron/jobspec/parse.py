@@ -15,12 +15,12 @@ from peercron.core.reasons import words
 from peercron.core.validation.jobs import flaw
 from peercron.errors import ConfigError, Problem
 from peercron.jobspec.health_checks import read_checks
-from peercron.jobspec.job_tasks import KEYS_OF_TASKS, read_task
 from peercron.jobspec.modes import read_mode
 from peercron.jobspec.policies import read_policies
 from peercron.jobspec.problems import AddProblem, duration_ms
 from peercron.jobspec.schema import DEFAULT_KEYS, DOCUMENT_KEYS, JOB_KEYS, JobTable, convert, join_path, unknown_keys
 from peercron.jobspec.spellings import respelled
+from peercron.jobspec.task_kinds import KEYS_OF_TASKS, read_task
 from peercron.jobspec.triggers import EVERY_PREFIX, TIME_KEYS, read_trigger
 
 VERSION = 1

@@ -11,10 +11,10 @@ from typing import Any
 from peercron.core.model.jobs import Definition
 from peercron.jobspec.built_in_defaults import DEFAULTS
 from peercron.jobspec.health_checks import render_check
-from peercron.jobspec.job_tasks import render_task
 from peercron.jobspec.modes import render_mode
 from peercron.jobspec.parse import VERSION
 from peercron.jobspec.policies import render_policies
+from peercron.jobspec.task_kinds import render_task
 from peercron.jobspec.triggers import render_trigger
 from peercron.units import format_duration
 

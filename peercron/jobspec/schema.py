@@ -17,7 +17,6 @@ import msgspec
 
 from peercron.config.fields import nearest
 from peercron.core.model.health_checks import CHECK_FALL, CHECK_RISE
-from peercron.core.model.job_tasks import Background
 from peercron.core.model.policies import (
     Backoff,
     Failback,
@@ -32,6 +31,7 @@ from peercron.core.model.policies import (
     Require,
     RetryOn,
 )
+from peercron.core.model.task_kinds import Background
 from peercron.core.model.triggers import DstGap, DstOverlap
 from peercron.errors import Problem
 from peercron.jobspec.spellings import respelled, right_key

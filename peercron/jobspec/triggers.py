@@ -19,7 +19,7 @@ from peercron.core.model.health_checks import (
     Probe,
     UrlProbe,
 )
-from peercron.core.model.job_tasks import EnvEntry
+from peercron.core.model.task_kinds import EnvEntry
 from peercron.core.model.triggers import (
     AtTrigger,
     ConditionTrigger,
@@ -35,9 +35,9 @@ from peercron.core.model.triggers import (
 from peercron.core.schedule.slots import check
 from peercron.core.schedule.zones import offset_at, zone_in_any_case, zone_named
 from peercron.jobspec.health_checks import probe_duration_ms, read_url_probe, render_url_probe
-from peercron.jobspec.job_tasks import read_reference
 from peercron.jobspec.problems import AddProblem, duration_ms, exactly_one_of
 from peercron.jobspec.schema import JOB_KEYS, JobTable, OnTable
+from peercron.jobspec.task_kinds import read_reference
 from peercron.units import format_duration, format_instant, instant_ms
 
 #: Triggers that depend only on the time.

@@ -20,7 +20,7 @@ from peercron.counters import Counters, Gauges
 from peercron.errors import NoLeader
 from peercron.errors import Refused as RefusedError
 from peercron.node.history import History
-from peercron.node.imported_jobs import JobImports, ModuleResult
+from peercron.node.jobs_from_modules import JobImports, ModuleResult
 from peercron.node.node import Node
 from peercron.units import counted
 

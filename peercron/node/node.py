@@ -23,7 +23,7 @@ from peercron.data_dir import RETIRED
 from peercron.errors import DataDirError, ProposalError, TooOld
 from peercron.execution.interfaces import AttemptResult
 from peercron.http_credentials import run_credential
-from peercron.node import import_problems, leader_requests
+from peercron.node import leader_requests, module_import_problems
 from peercron.node.change_waiters import StateWaiters
 from peercron.node.client_leases import Leases
 from peercron.node.cluster_clock import ClusterClock
@@ -31,7 +31,6 @@ from peercron.node.cluster_status import SEND_EVERY_S, ClusterStatus, two_voters
 from peercron.node.first_token import first_token
 from peercron.node.health_checks import HealthReporter
 from peercron.node.history import History
-from peercron.node.import_problems import ImportProblems
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.leader_requests import LeaderRequests
 from peercron.node.leadership import HANDOVER_S, Leadership
@@ -39,6 +38,7 @@ from peercron.node.member_sessions import NodeSessions
 from peercron.node.membership.membership import Membership
 from peercron.node.membership.own_membership import FINAL
 from peercron.node.membership.rejoin import record_end
+from peercron.node.module_import_problems import ImportProblems
 from peercron.node.open_data_dir import identify, member_info, open_replica
 from peercron.node.planner_loop import PlannerLoop
 from peercron.node.proposals import Proposals
@@ -356,7 +356,7 @@ class Node:
                 self.status.on_mail(body, self.clock.monotonic())
             elif kind == "transfer":
                 self.leadership.begin_hand_over(body)
-            elif kind == import_problems.MAIL:
+            elif kind == module_import_problems.MAIL:
                 self.import_problems.on_mail(peer, body)
             elif kind in leader_requests.MAIL:
                 self._leader_requests.on_mail(peer, kind, body)

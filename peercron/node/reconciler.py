@@ -15,11 +15,11 @@ from peercron.core.command_result import Refusal, Refused
 from peercron.core.commands import AttemptFinished, AttemptReady, AttemptStarted, Command, Contend
 from peercron.core.commands.runs import NEVER_STARTED
 from peercron.core.limits import CALLS_PER_UNSTARTED
-from peercron.core.model.job_tasks import ClassTask, CommandTask
 from peercron.core.model.jobs import Definition
 from peercron.core.model.params import variable
 from peercron.core.model.policies import Mode, OnDisconnect
 from peercron.core.model.runs import Attempt, AttemptState, Run
+from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.placement.shard_actions import does_work_of_slot
 from peercron.core.queries.capacity import is_call, room_on
 from peercron.core.queries.incoming_payloads import event_variables, payload_of, with_payload

@@ -31,10 +31,10 @@ from peercron.core.commands import (
 from peercron.core.commands.size_limits import oversize
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.incoming_payloads import Payload
-from peercron.core.model.job_tasks import ClassTask
 from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.params import Params
 from peercron.core.model.runs import LIVE_RUN_STATES, AttemptState
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.planner.planner import Planner
 from peercron.core.queries import packed_runs
 from peercron.core.queries.packed_flows import places_of_flows

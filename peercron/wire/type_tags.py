@@ -6,7 +6,7 @@ from typing import Final
 
 from peercron.core import commands
 from peercron.core.command_result import Done, Refused
-from peercron.core.model import health_checks, job_tasks, triggers
+from peercron.core.model import health_checks, task_kinds, triggers
 
 #: Class -> its tag in the log, in snapshots and in messages. Never change or reuse a tag.
 NAMES: Final[dict[type, str]] = {
@@ -87,20 +87,20 @@ NAMES: Final[dict[type, str]] = {
     triggers.EveryTrigger: "every",
     triggers.AtTrigger: "at",
     triggers.ManualTrigger: "manual",
-    job_tasks.CommandTask: "command",
-    job_tasks.HttpTask: "http",
+    task_kinds.CommandTask: "command",
+    task_kinds.HttpTask: "http",
     health_checks.ProcessProbe: "probe_process",
     health_checks.CommandProbe: "probe_command",
     health_checks.UrlProbe: "probe_url",
     health_checks.EndpointProbe: "probe_endpoint",
-    job_tasks.ClassTask: "class",
+    task_kinds.ClassTask: "class",
     health_checks.FileProbe: "probe_file",
     triggers.ConditionTrigger: "when",
     triggers.HookTrigger: "webhook",
     triggers.EventTrigger: "on_event",
     triggers.QueueTrigger: "on_queue",
     triggers.ProbeTrigger: "on_probe",
-    job_tasks.TcpTask: "tcp",
+    task_kinds.TcpTask: "tcp",
     Done: "done",
     Refused: "refused",
 }

@@ -80,7 +80,9 @@ def test_client_commands_load_no_node(args: tuple[str, ...]) -> None:
 
 def test_help_loads_no_command() -> None:
     assert not {
-        name for name in loaded("--help") if name in ("peercron.cli.jobs.commands", "peercron.cli.node", "http.client")
+        name
+        for name in loaded("--help")
+        if name in ("peercron.cli.jobs.commands", "peercron.cli.run_node", "http.client")
     }
 
 

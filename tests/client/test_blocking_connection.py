@@ -17,7 +17,7 @@ import pytest
 
 from peercron.client import Connection, blocking_connection
 from peercron.client.blocking_connection import KEEPALIVE_IDLE_S, KEEPALIVE_INTERVAL_S, KEEPALIVE_PROBES, Upload
-from peercron.client.responses import error_of
+from peercron.client.errors import error_of
 from peercron.clock import ManualClock
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, Refused, Unreachable
 from tests.client.refused_addresses import REFUSING, refusing_address

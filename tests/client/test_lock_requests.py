@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from peercron.client.background_requests import UnfinishedRequests
+from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.leases import Grant, Lease, RenewedLease
 from peercron.client.locks import ASK_AGAIN_S, WAIT_S_MAX, Lock, LockOptions
 from peercron.client.session import SessionManager

@@ -7,9 +7,10 @@ from types import ModuleType
 import pytest
 
 from peercron.client import (
-    background_requests,
+    background_retries,
     blocking_connection,
     connection,
+    errors,
     events,
     failover,
     frame_connections,
@@ -19,7 +20,6 @@ from peercron.client import (
     locks,
     queues,
     request_encoding,
-    responses,
     session,
     state,
 )
@@ -50,10 +50,10 @@ LIMITS: dict[ModuleType, dict[str, float]] = {
     locks: {"WAIT_S_MAX": 600.0, "ASK_AGAIN_S": 15.0, "PAUSE_S": 0.1},
     queues: {"WAIT_S": 20.0, "PAUSE_S": 0.2, "STALE_SHARE": 0.2, "REASON_LENGTH_MAX": 200},
     request_encoding: {"DEPTH_MAX": 100},
-    responses: {"STREAM_SILENCE_S": 15.0},
+    errors: {"STREAM_SILENCE_S": 15.0},
     session: {"TTLS_MAX": 2.0, "DELAY_S": 2.0},
     state: {"PAGE": 1_000},
-    background_requests: {"RETRY_PAUSE_S": 0.5, "CLOSE_TIMEOUT_S": 0.5},
+    background_retries: {"RETRY_PAUSE_S": 0.5, "CLOSE_TIMEOUT_S": 0.5},
 }
 
 

@@ -10,10 +10,10 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands import AttemptFinished, AttemptStarted, Command, Fire, OpenSession, PlaceRun, PutJob
 from peercron.core.feature_level import LEVEL
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.packed_runs import entries_of, find_run, recent_runs

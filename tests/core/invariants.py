@@ -61,7 +61,7 @@ def violations(state: ClusterState) -> list[str]:
     """Return a sentence for each violation in the state."""
     checks = (
         *(_runs, _live_runs, _attempts, _live_attempts, _unplaced, _ledger, _jobs, _members, _shards, _results),
-        *(_limits, _leases, _slices, _keys, _changes, _idempotency, _health, _placement_state, _dependencies, _flows),
+        *(_limits, _leases, _slices, _keys, _changes, _idempotency, _health, _placement_history, _dependencies, _flows),
         *(_pools, _room, _missing_classes, _tokens, _payloads, queue_violations, lock_violations),
     )
     return [problem for check in checks for problem in check(state)]
@@ -464,7 +464,7 @@ def _members(state: ClusterState) -> Iterator[str]:
         yield "a drained node is not a member"
 
 
-def _placement_state(state: ClusterState) -> Iterator[str]:
+def _placement_history(state: ClusterState) -> Iterator[str]:
     modes = {uid: job.definition.mode for uid, job in state.jobs.items()}
     if any(modes.get(uid) is not Mode.TURNS for uid in state.turns):
         yield "a job that is not in mode turns has a rotation"

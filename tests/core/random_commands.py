@@ -118,8 +118,8 @@ from peercron.core.model.triggers import (
     ProbeTrigger,
     QueueTrigger,
 )
+from peercron.core.queries.jobs_by_topic import CHECKED
 from peercron.core.queries.packed_flows import unpack_flow
-from peercron.core.queries.trigger_topics import CHECKED
 from tests.core.builders import HOUR, SECOND, all_runs, definition, info
 
 NODES = ("a", "b", "c", "w")

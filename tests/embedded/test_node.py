@@ -11,7 +11,7 @@ import pytest
 
 import peercron
 from benchmarks.cluster import free_peers
-from peercron import Client, address_lookup
+from peercron import Client, default_addresses
 from peercron.address import beside
 from peercron.embedded import node as node_module
 from peercron.embedded import node_process
@@ -76,7 +76,7 @@ def test_a_wrong_argument_is_named(arguments: dict[str, Any], problem: str) -> N
 
 def test_clients_use_the_cluster_of_this_application(monkeypatch: pytest.MonkeyPatch) -> None:
     """The default port, 8400, may belong to another application, whose cluster does not have the jobs of this one."""
-    monkeypatch.setattr(address_lookup, "_application", ())
+    monkeypatch.setattr(default_addresses, "_application", ())
     peercron.Node("127.0.0.1:7500,127.0.0.1:7501", enabled=False)
     assert Client()._connection.addresses == ("http://127.0.0.1:8500", "http://127.0.0.1:8501")
     monkeypatch.setenv("PEERCRON_URL", "http://run:1")
@@ -95,14 +95,14 @@ def test_clients_use_the_cluster_of_this_application(monkeypatch: pytest.MonkeyP
 def test_clients_use_tls_if_the_nodes_do(
     options: list[str], environ: str, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(address_lookup, "_application", ())
+    monkeypatch.setattr(default_addresses, "_application", ())
     monkeypatch.setenv("PEERCRON_TLS_CERT", environ)
     assert peercron.Node("a:7400", options=options, enabled=False).urls == [url]
 
 
 def test_clients_ask_the_node_of_their_process_first(monkeypatch: pytest.MonkeyPatch) -> None:
     """If clients always began with the first host, each call of `enqueue` would be slow while that host is down."""
-    monkeypatch.setattr(address_lookup, "_application", ())
+    monkeypatch.setattr(default_addresses, "_application", ())
     node = peercron.Node("a:7400,b:7400", enabled=False)
     node._use_place(Place("b:7400", -1, votes=True))
     assert Client()._connection.addresses == ("http://b:8400", "http://a:8400")
@@ -259,9 +259,9 @@ async def test_an_error_that_was_logged_does_not_disturb_the_end_of_the_program(
 
 
 def test_waiting_in_a_thread_does_not_change_the_order_of_the_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(address_lookup, "_application", ())
+    monkeypatch.setattr(default_addresses, "_application", ())
     handle = NodeInThread(partial(peercron.Node, beside(REFUSING, -HTTP_OFFSET), enabled=False))
-    address_lookup.set_application_addresses(["http://own:8400"])
+    default_addresses.set_application_addresses(["http://own:8400"])
     with pytest.raises(TimeoutError, match="no leader after"):
         handle.ready(0.01)
-    assert address_lookup.application_addresses() == ("http://own:8400",)
+    assert default_addresses.application_addresses() == ("http://own:8400",)

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from peercron.clock import SystemClock
-from peercron.core.model.job_tasks import CommandTask, Task
+from peercron.core.model.task_kinds import CommandTask, Task
 from peercron.execution.host_processes import Process, find_process
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig
 from peercron.execution.supervisor import Supervisor

@@ -16,7 +16,7 @@ import sys
 from pathlib import Path
 
 from peercron.clock import SystemClock
-from peercron.core.model.job_tasks import CommandTask
+from peercron.core.model.task_kinds import CommandTask
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig
 from peercron.execution.supervisor import Supervisor
 

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from peercron.clock import SystemClock
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import CommandTask
 from peercron.execution import limits
 from peercron.execution.interfaces import Until
 from tests.execution.conftest import Harness, is_dead

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from peercron.core.limits import RESULT_BYTES_MAX
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import CommandTask
 from peercron.execution.flow_result_files import (
     PARENT,
     StepResult,

@@ -22,8 +22,8 @@ from yarl import URL
 
 from peercron.clock import LeaseClock, SystemClock
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
-from peercron.core.model.job_tasks import HttpTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import HttpTask
 from peercron.execution import http_request, lease
 from peercron.execution.interfaces import Until
 from peercron.execution.limits import HTTP_BODY_BYTES_MAX, HTTP_REDIRECTS_MAX

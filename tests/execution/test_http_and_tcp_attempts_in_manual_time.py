@@ -12,8 +12,8 @@ import pytest
 from aiohttp import ServerTimeoutError
 
 from peercron.clock import ManualClock
-from peercron.core.model.job_tasks import TcpTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import TcpTask
 from peercron.execution import http_and_tcp_attempts
 from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, Until

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.model.job_tasks import HttpTask
+from peercron.core.model.task_kinds import HttpTask
 from peercron.execution.http_expectations import flaw_of_response
 
 

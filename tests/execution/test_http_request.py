@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from peercron.core.model.job_tasks import HttpTask
+from peercron.core.model.task_kinds import HttpTask
 from peercron.execution.http_request import NOT_READ, Response, _read_response
 from peercron.execution.limits import HTTP_BODY_BYTES_MAX
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import CommandTask
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, Until
 
 

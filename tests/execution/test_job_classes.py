@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from peercron.clock import SystemClock
-from peercron.core.model.job_tasks import ClassTask, EnvEntry, SecretSource
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import ClassTask, EnvEntry, SecretSource
 from peercron.execution.host_processes import Process, descendants_in, find_process, process_table
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, ImportedModule
 from peercron.execution.limits import WORKERS_WAITING

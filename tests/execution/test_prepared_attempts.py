@@ -8,8 +8,8 @@ import signal
 
 import pytest
 
-from peercron.core.model.job_tasks import CommandTask, HttpTask, Task
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import CommandTask, HttpTask, Task
 from tests.execution.conftest import Harness
 from tests.polling import until
 

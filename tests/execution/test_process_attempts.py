@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from peercron.core.model.job_tasks import Background, ClassTask, CommandTask, EnvEntry, SecretSource
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import Background, ClassTask, CommandTask, EnvEntry, SecretSource
 from peercron.execution import process_attempts
 from peercron.execution.interfaces import AttemptResult, Until
 from peercron.execution.limits import WORKERS_WAITING

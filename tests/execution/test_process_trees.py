@@ -9,8 +9,8 @@ import sys
 
 import pytest
 
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import CommandTask
 from peercron.execution.host_processes import Process
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until

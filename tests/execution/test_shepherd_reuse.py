@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import CommandTask
 from peercron.execution.cpu_time_slice import SHORT_NS
 from peercron.execution.guardian.shepherds import ShepherdProcess, Shepherds
 from peercron.execution.host_processes import find_process

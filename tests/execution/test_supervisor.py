@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from peercron.core.model.job_tasks import CommandTask, TcpTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import CommandTask, TcpTask
 from peercron.execution import supervisor as supervisors
 from peercron.execution.interfaces import AttemptResult
 from peercron.execution.limits import WORKERS_WAITING

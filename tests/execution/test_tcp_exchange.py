@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from peercron.clock import SystemClock
-from peercron.core.model.job_tasks import TcpTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import TcpTask
 from peercron.execution import tcp_exchange
 from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from peercron.core.model.job_tasks import ClassTask
+from peercron.core.model.task_kinds import ClassTask
 from peercron.execution.guardian_protocol import Launch
 from peercron.execution.interfaces import AttemptSpec, ExecutionConfig, ImportedModule
 from peercron.execution.limits import (

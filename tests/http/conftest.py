@@ -39,7 +39,7 @@ from peercron.errors import NoLeader, PeercronError, Refused
 from peercron.http.app import serve
 from peercron.http.background import alert_sender, dead_mans_switch, outage_alerts, problem_watcher
 from peercron.node.change_waiters import StateWaiters
-from peercron.node.imported_jobs import ModuleResult
+from peercron.node.jobs_from_modules import ModuleResult
 from peercron.tls.certificates import NodeCertificates
 from peercron.wire import snapshot
 from peercron.wire.snapshot_parts_reader import Staging

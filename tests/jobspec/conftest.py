@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from peercron.core import limits
 from peercron.core.model import health_checks as check
-from peercron.core.model import job_tasks, jobs, policies
+from peercron.core.model import jobs, policies, task_kinds
 from peercron.core.model import triggers as model_triggers
 
 NAMES = st.from_regex(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,12}", fullmatch=True)
@@ -51,9 +51,11 @@ def event_triggers() -> st.SearchStrategy[jobs.Trigger]:
     )
     probed = st.builds(check.Check, st.just(check.TRIGGER_CHECK), probes, intervals, intervals, streaks, streaks)
     secrets = st.builds(
-        job_tasks.EnvEntry,
+        task_kinds.EnvEntry,
         st.just("webhook_secret"),
-        st.sampled_from([job_tasks.SecretSource.FILE, job_tasks.SecretSource.ENV, job_tasks.SecretSource.CREDENTIAL]),
+        st.sampled_from(
+            [task_kinds.SecretSource.FILE, task_kinds.SecretSource.ENV, task_kinds.SecretSource.CREDENTIAL]
+        ),
         st.sampled_from(["/run/secrets/hook", "HOOK"]),
     )
     return st.one_of(
@@ -65,42 +67,42 @@ def event_triggers() -> st.SearchStrategy[jobs.Trigger]:
     )
 
 
-def environments() -> st.SearchStrategy[tuple[job_tasks.EnvEntry, ...]]:
+def environments() -> st.SearchStrategy[tuple[task_kinds.EnvEntry, ...]]:
     names = st.from_regex(r"[A-Za-z_][A-Za-z0-9_]{0,8}", fullmatch=True).filter(lambda n: not n.startswith("PEERCRON_"))
-    values = st.tuples(st.sampled_from(job_tasks.SecretSource), TEXTS.filter(bool))
-    literal_empty = st.just((job_tasks.SecretSource.LITERAL, ""))
+    values = st.tuples(st.sampled_from(task_kinds.SecretSource), TEXTS.filter(bool))
+    literal_empty = st.just((task_kinds.SecretSource.LITERAL, ""))
     tables = st.dictionaries(names, values | literal_empty, max_size=4)
-    return tables.map(lambda table: tuple(job_tasks.EnvEntry(name, *table[name]) for name in sorted(table)))
+    return tables.map(lambda table: tuple(task_kinds.EnvEntry(name, *table[name]) for name in sorted(table)))
 
 
-def command_tasks() -> st.SearchStrategy[job_tasks.CommandTask]:
+def command_tasks() -> st.SearchStrategy[task_kinds.CommandTask]:
     argv = st.tuples(WORDS, st.lists(TEXTS, max_size=3)).map(lambda parts: (parts[0], *parts[1]))
     cwd = st.just("") | TEXTS.map(lambda text: "/" + text)
     memory = st.just(0) | st.integers(0, limits.MEMORY_BYTES_MAX)
-    rest = (environments(), cwd, TEXTS, memory, st.sampled_from(job_tasks.Background))
-    return st.builds(job_tasks.CommandTask, argv, st.just(""), *rest) | st.builds(
-        job_tasks.CommandTask, st.just(()), WORDS, *rest
+    rest = (environments(), cwd, TEXTS, memory, st.sampled_from(task_kinds.Background))
+    return st.builds(task_kinds.CommandTask, argv, st.just(""), *rest) | st.builds(
+        task_kinds.CommandTask, st.just(()), WORDS, *rest
     )
 
 
-def class_tasks() -> st.SearchStrategy[job_tasks.ClassTask]:
+def class_tasks() -> st.SearchStrategy[task_kinds.ClassTask]:
     target = st.from_regex(r"[a-z]{1,4}(\.[a-z_]{1,4})?:[A-Z][a-z]{0,4}", fullmatch=True)
     cwd = st.just("") | TEXTS.map(lambda text: "/" + text)
-    return st.builds(job_tasks.ClassTask, target, environments(), cwd, st.integers(0, limits.MEMORY_BYTES_MAX))
+    return st.builds(task_kinds.ClassTask, target, environments(), cwd, st.integers(0, limits.MEMORY_BYTES_MAX))
 
 
-def tcp_tasks() -> st.SearchStrategy[job_tasks.TcpTask]:
+def tcp_tasks() -> st.SearchStrategy[task_kinds.TcpTask]:
     texts = TEXTS.map(str.encode)
     return st.builds(
-        job_tasks.TcpTask, st.sampled_from(["db", "::1", "10.0.0.1"]), st.integers(1, 65_535), texts, texts
+        task_kinds.TcpTask, st.sampled_from(["db", "::1", "10.0.0.1"]), st.integers(1, 65_535), texts, texts
     )
 
 
-def http_tasks() -> st.SearchStrategy[job_tasks.HttpTask]:
+def http_tasks() -> st.SearchStrategy[task_kinds.HttpTask]:
     values = st.text(st.characters(codec="ascii", exclude_categories=["Cc"]), max_size=8)
     headers = st.dictionaries(st.from_regex(r"[a-z][a-z-]{0,8}", fullmatch=True), values, max_size=3)
     return st.builds(
-        job_tasks.HttpTask,
+        task_kinds.HttpTask,
         st.sampled_from(["GET", "POST", "PUT"]),
         st.sampled_from(["http://127.0.0.1:8400/readyz", "https://example.org/a?b=c#d", "http://[::1]/"]),
         headers.map(lambda table: tuple(table.items())),
@@ -199,7 +201,7 @@ def plain_definitions() -> st.SearchStrategy[jobs.Definition]:
 def _without_contradictions(row: jobs.Definition) -> jobs.Definition:
     """Reset fields that other fields do not allow, such as the retries of an at-most-once job."""
     row = replace(row, retry=policies.Retry()) if row.guarantee is jobs.Guarantee.AT_MOST_ONCE else row
-    row = row if isinstance(row.task, job_tasks.CommandTask | job_tasks.ClassTask) else replace(row, processes_max=0)
+    row = row if isinstance(row.task, task_kinds.CommandTask | task_kinds.ClassTask) else replace(row, processes_max=0)
     row = row if isinstance(row.trigger, model_triggers.TIMED) else replace(row, jitter_ms=0)
     if row.mode is jobs.Mode.QUEUE:
         row = replace(row, queue=row.queue or "default/q", concurrency=replace(row.concurrency, per_node=1))

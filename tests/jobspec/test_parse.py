@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from peercron.core.model.job_tasks import Background, ClassTask, CommandTask, EnvEntry, HttpTask, SecretSource
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Guarantee, Misfire, MisfirePolicy, Mode, OnAbsent, OnDisconnect, Overlap
+from peercron.core.model.task_kinds import Background, ClassTask, CommandTask, EnvEntry, HttpTask, SecretSource
 from peercron.core.model.triggers import (
     AtTrigger,
     CronTrigger,

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from peercron.core.model.health_checks import TRIGGER_CHECK, Check, EndpointProbe, FileProbe, UrlProbe
-from peercron.core.model.job_tasks import EnvEntry, SecretSource
+from peercron.core.model.task_kinds import EnvEntry, SecretSource
 from peercron.core.model.triggers import (
     ConditionTrigger,
     EventTrigger,

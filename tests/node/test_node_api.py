@@ -22,7 +22,7 @@ from peercron.errors import Refused as RefusedError
 from peercron.execution.interfaces import ImportedModule
 from peercron.node.api import ONCE_LEVEL, NodeApi, open_access_warning
 from peercron.node.change_waiters import StateWaiters
-from peercron.node.imported_jobs import ModuleResult
+from peercron.node.jobs_from_modules import ModuleResult
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 AUDIT_LEVEL = 3

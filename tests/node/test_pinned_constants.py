@@ -14,7 +14,7 @@ from peercron.node import (
     cluster_status,
     health_checks,
     history,
-    imported_jobs,
+    jobs_from_modules,
     leader_requests,
     member_sessions,
     node,
@@ -50,7 +50,7 @@ EXPECTED: dict[ModuleType, dict[str, Any]] = {
         "REST_S": 0.01,
         "ROWS_PER_REST": 500,
     },
-    imported_jobs: {"PROPOSAL_S": 10.0, "PAUSE_S": 1.0},
+    jobs_from_modules: {"PROPOSAL_S": 10.0, "PAUSE_S": 1.0},
     leader_requests: {"REPEAT_S": 2.0, "PAUSE_S": 0.05},
     member_sessions: {
         "OPEN_TIMEOUT_S": 2.0,

@@ -15,9 +15,9 @@ from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands import AttemptFinished, AttemptReady, AttemptStarted, CancelRun, Command, Contend
 from peercron.core.feature_level import level_of
 from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_UNSTARTED_MAX
-from peercron.core.model.job_tasks import HttpTask
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import HttpTask
 from peercron.errors import NoLeader
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
 from peercron.node import reconciler as dispatching

@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from peercron.core.commands import CancelRun, RunJob
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee, Retry
 from peercron.core.model.runs import Run
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import ManualTrigger
 from tests.core.builders import all_runs
 from tests.sim.nodes.clients import write

@@ -9,8 +9,8 @@ import pytest
 
 from peercron.core.commands import OpenClient
 from peercron.core.model.health_checks import Check, CommandProbe
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.policies import Mode
+from peercron.core.model.task_kinds import CommandTask
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import EVERY_SECOND, QuietCluster
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 
 from peercron.core.commands import RunJob
-from peercron.core.model.job_tasks import CommandTask
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import ManualTrigger
 from tests.sim.nodes.checker import check_attempts
 from tests.sim.nodes.clients import write

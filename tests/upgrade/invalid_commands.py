@@ -95,11 +95,11 @@ from peercron.core.model.health_checks import (
     ProcessProbe,
     UrlProbe,
 )
-from peercron.core.model.job_tasks import ClassTask, CommandTask, EnvEntry, HttpTask, SecretSource, TcpTask
 from peercron.core.model.locks import Claim
 from peercron.core.model.members import Role
 from peercron.core.model.policies import Concurrency, Guarantee, Misfire, Mode, OnAbsent, Overlap, Require, Retry
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import ClassTask, CommandTask, EnvEntry, HttpTask, SecretSource, TcpTask
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import (
     AtTrigger,

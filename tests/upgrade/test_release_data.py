@@ -27,9 +27,9 @@ from peercron.core.commands import (
     PutKey,
 )
 from peercron.core.feature_level import LEVEL
-from peercron.core.model.job_tasks import ClassTask
 from peercron.core.model.jobs import Definition
 from peercron.core.model.locks import Claim
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.queries.packed_runs import entries_of
 from peercron.core.reasons import first_code

@@ -11,7 +11,7 @@ from typing import Any
 from hypothesis import strategies as st
 
 from peercron.core import commands
-from peercron.core.model import health_checks, job_file_uploads, job_tasks, jobs, policies, triggers
+from peercron.core.model import health_checks, job_file_uploads, jobs, policies, task_kinds, triggers
 from peercron.core.model.alerts import ChannelKind, ProblemKind, ProblemReport
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.incoming_payloads import Payload
@@ -54,8 +54,8 @@ def values(annotation: Any) -> st.SearchStrategy[Any]:
 DEFINITION = jobs.Definition(
     name="nightly",
     trigger=triggers.CronTrigger("0 3 * * *", "Europe/Berlin", triggers.DstGap.SKIP, triggers.DstOverlap.BOTH),
-    task=job_tasks.CommandTask(
-        ("tar", "c"), "", (job_tasks.EnvEntry("TOKEN", job_tasks.SecretSource.FILE, "/etc/t"),), "/srv", "backup"
+    task=task_kinds.CommandTask(
+        ("tar", "c"), "", (task_kinds.EnvEntry("TOKEN", task_kinds.SecretSource.FILE, "/etc/t"),), "/srv", "backup"
     ),
     namespace="ops",
     owner="file",
@@ -70,12 +70,12 @@ DEFINITION = jobs.Definition(
 CALL = jobs.Definition(
     "call",
     triggers.EveryTrigger(60_000, 7),
-    job_tasks.HttpTask("POST", "http://127.0.0.1/x", (("A", "b"),), b"{}", (200, 204)),
+    task_kinds.HttpTask("POST", "http://127.0.0.1/x", (("A", "b"),), b"{}", (200, 204)),
 )
 SLICED = jobs.Definition(
     "sliced",
     triggers.EveryTrigger(10_000),
-    job_tasks.CommandTask(("true",)),
+    task_kinds.CommandTask(("true",)),
     mode=jobs.Mode.SLICE,
     slice_ms=10_000,
     on_absent=jobs.OnAbsent.FILL,
@@ -89,7 +89,7 @@ CHECKS = (
 EVENT_TRIGGERS: tuple[jobs.Trigger, ...] = (
     triggers.ConditionTrigger('state("stock") < 10'),
     triggers.HookTrigger(),
-    triggers.HookTrigger(job_tasks.EnvEntry("webhook_secret", job_tasks.SecretSource.FILE, "/run/secrets/hook")),
+    triggers.HookTrigger(task_kinds.EnvEntry("webhook_secret", task_kinds.SecretSource.FILE, "/run/secrets/hook")),
     triggers.EventTrigger("ops", "deployed"),
     triggers.QueueTrigger("default", "mail"),
     triggers.ProbeTrigger(health_checks.Check("on:", health_checks.FileProbe("/srv/in"), 1_000, rise=1, fall=1)),
@@ -106,10 +106,10 @@ COMMANDS: tuple[commands.Command, ...] = (
     commands.DrainMember("h:7400", False),
     commands.PutJob(DEFINITION, 3, True),
     commands.PutJob(
-        jobs.Definition("once", triggers.AtTrigger(1_700_000_000_000), job_tasks.CommandTask(shell="date"))
+        jobs.Definition("once", triggers.AtTrigger(1_700_000_000_000), task_kinds.CommandTask(shell="date"))
     ),
     commands.ApplyJobs(
-        (CALL, jobs.Definition("m", triggers.ManualTrigger(), job_tasks.CommandTask(("true",)))),
+        (CALL, jobs.Definition("m", triggers.ManualTrigger(), task_kinds.CommandTask(("true",)))),
         "file",
         True,
         (("a/b", False),),
@@ -134,7 +134,9 @@ COMMANDS: tuple[commands.Command, ...] = (
     commands.EndRuns("ab12"),
     commands.AdoptSnapshot("ab12", 2, bytes(range(32)), True),
     commands.AbandonRestore("other", 1_700_000_000_000),
-    commands.PutJob(jobs.Definition("port", triggers.ManualTrigger(), job_tasks.TcpTask("db", 5432, b"PING", b"PONG"))),
+    commands.PutJob(
+        jobs.Definition("port", triggers.ManualTrigger(), task_kinds.TcpTask("db", 5432, b"PING", b"PONG"))
+    ),
     commands.SetCalendar("holidays", ("2026-12-25", "sat")),
     commands.DeleteCalendar("holidays"),
     commands.PauseCluster(),
@@ -171,10 +173,10 @@ COMMANDS: tuple[commands.Command, ...] = (
     commands.IncrKey("default", "n", -3, 30_000),
     commands.ReportHealth("h:7400", 7, (HealthReport("12", "port", "i:7400", False, "refused"),)),
     commands.PutJob(
-        jobs.Definition("checked", triggers.ManualTrigger(), job_tasks.CommandTask(("true",)), checks=CHECKS)
+        jobs.Definition("checked", triggers.ManualTrigger(), task_kinds.CommandTask(("true",)), checks=CHECKS)
     ),
     *[
-        commands.PutJob(jobs.Definition("occasion", trigger, job_tasks.CommandTask(("true",))))
+        commands.PutJob(jobs.Definition("occasion", trigger, task_kinds.CommandTask(("true",))))
         for trigger in EVENT_TRIGGERS
     ],
     commands.CallHook("ops/nightly", (("day", "mon"),)),
@@ -201,12 +203,12 @@ COMMANDS: tuple[commands.Command, ...] = (
     commands.Checkpoint("12/2000", 77, b'{"done":5}'),
     commands.PutJob(
         jobs.Definition(
-            "reindex", triggers.ManualTrigger(), job_tasks.ClassTask("acme.jobs:Reindex", (), "/srv", 1 << 28)
+            "reindex", triggers.ManualTrigger(), task_kinds.ClassTask("acme.jobs:Reindex", (), "/srv", 1 << 28)
         ),
     ),
     commands.TakeItem("12"),
     commands.PutJob(
-        jobs.Definition("mailer", triggers.ManualTrigger(), job_tasks.CommandTask(("true",)), queue="default/mail")
+        jobs.Definition("mailer", triggers.ManualTrigger(), task_kinds.CommandTask(("true",)), queue="default/mail")
     ),
     commands.CreateToken("ci", bytes(range(32)), (Scope.RUN, Scope.JOBS), 86_400_000),
     commands.RevokeToken("ci", True),

@@ -20,8 +20,8 @@ from peercron.core.model.jobs import Cursor, Job
 from peercron.core.model.key_values import Change, Key
 from peercron.core.model.members import Configuration, Invitation, Member
 from peercron.core.model.policies import Overlap
-from peercron.core.model.restore_progress import Stage
 from peercron.core.model.runs import AttemptState, LedgerEntry, Run
+from peercron.core.model.snapshot_restore import Stage
 from peercron.core.views import json_rows
 from peercron.wire import codec
 from peercron.wire.codec import UnknownRow, from_plain, pack_proposal, to_plain, unpack_proposal

@@ -33,7 +33,7 @@ from peercron.core.apply.cluster_pause import pause_cluster, resume_cluster
 from peercron.core.apply.contend_mode import contend
 from peercron.core.apply.due_slots import fire_slots
 from peercron.core.apply.event_triggers import call_hook, emit_event
-from peercron.core.apply.flows.followers import notify_followers
+from peercron.core.apply.flows.downstream_jobs import notify_followers
 from peercron.core.apply.flows.retry_and_cancel import cancel_live_flow, retry_flow
 from peercron.core.apply.health_results import report_health
 from peercron.core.apply.idempotency import answer_once
@@ -46,7 +46,7 @@ from peercron.core.apply.locks import acquire_lock, grant_lock, release_lock, re
 from peercron.core.apply.member_sessions import expire_session, open_session
 from peercron.core.apply.members import drain_member, invite, uninvite
 from peercron.core.apply.message_queues import delete_queue, purge_queue, put_item, put_queue, replay_items
-from peercron.core.apply.placement_state import fail_back
+from peercron.core.apply.placement_history import fail_back
 from peercron.core.apply.placements import place_run
 from peercron.core.apply.pools import delete_pool, set_pool
 from peercron.core.apply.queue_deliveries import ack_items, extend_delivery, nack_items, receive_items

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from peercron.core.apply.capacity_queues import stop_waiting, wait_for_room
 from peercron.core.apply.job_locks import grant_job_lock, join_lock_queue, leave_lock_queue
+from peercron.core.apply.node_capacity_queues import stop_waiting, wait_for_room
 from peercron.core.apply.pools import join_pool_queue, leave_pool_queue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job

@@ -17,8 +17,8 @@ from peercron.core.model.params import Params
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.names import is_valid_name
+from peercron.core.queries.jobs_by_topic import event_topic, queue_topic
 from peercron.core.queries.packed_runs import find_entry
-from peercron.core.queries.trigger_topics import event_topic, queue_topic
 from peercron.core.reasons import coded
 
 

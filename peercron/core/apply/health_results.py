@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from peercron.core.apply.placement_state import note_unfit
+from peercron.core.apply.placement_history import note_unfit
 from peercron.core.apply.probe_triggers import note_probe
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse

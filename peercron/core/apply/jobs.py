@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from peercron.core.apply import ledger, placement_state
+from peercron.core.apply import ledger, placement_history
 from peercron.core.apply.alerts.problems import forget_problems
 from peercron.core.apply.calendars import unknown_calendar
 from peercron.core.apply.flows.dependency_index import flaw_of_dependencies, follow_upstreams, unfollow_upstreams
@@ -238,7 +238,7 @@ def _edit(state: ClusterState, present: Job, definition: Definition) -> Job:
     index_triggers(state, job, present.definition)
     drop_results_of_changed_checks(state, job, present.definition)
     if definition.mode is not present.definition.mode:
-        placement_state.forget(state, job.uid)
+        placement_history.forget(state, job.uid)
     state.touch(job.uid)
     state.record_event("job", "changed", job.key, revision=job.revision)
     return job
@@ -268,7 +268,7 @@ def _delete(state: ClusterState, job: Job) -> None:
     state.record_event("job", "deleted", job.key)
     drop_results_of_job(state, job.uid)
     unindex_triggers(state, job)
-    placement_state.forget(state, job.uid)
+    placement_history.forget(state, job.uid)
     unfollow_upstreams(state, job)
     state.ended_flows.pop(job.uid, None)
     forget_problems(state, job.key)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from peercron.core.apply.capacity_queues import renew_room_queues
-from peercron.core.apply.placement_state import note_undrained
+from peercron.core.apply.node_capacity_queues import renew_room_queues
+from peercron.core.apply.placement_history import note_undrained
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import DrainMember, Invite, Uninvite

@@ -10,7 +10,6 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from peercron.core.apply.leases import ENDS, begin_lease, drop_lease, refusal_of_ttl
-from peercron.core.apply.message_queue_mode import note_on_run
 from peercron.core.apply.message_queues import (
     forget,
     move_to_dead_letters,
@@ -18,6 +17,7 @@ from peercron.core.apply.message_queues import (
     notify_departure,
     remove_from_queue,
 )
+from peercron.core.apply.queue_mode import note_on_run
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import AckItems, ExtendDelivery, NackItems, ReceiveItems
@@ -170,7 +170,7 @@ def settle_item(state: ClusterState, token: int, reason: str, *, done: bool) -> 
 def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason: str) -> None:
     """Settle the queue item of a run that has just ended.
 
-    If the item was created for this run (see `message_queue_mode`), it becomes a dead letter if a node had received it
+    If the item was created for this run (see `queue_mode`), it becomes a dead letter if a node had received it
     and the run then failed. Otherwise it is deleted.
 
     If the item was in the queue before the run was created, it is deleted after a success. After any other outcome,

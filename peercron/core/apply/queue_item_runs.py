@@ -4,7 +4,7 @@ If the run succeeds, the item is done. Otherwise the item returns to the queue. 
 attempts, the item becomes a dead letter. A live run holds its item without a lease, so all attempts of the run work on
 the same item, even on different nodes.
 
-In mode queue, each slot of the job puts an item into the queue (see `message_queue_mode`). Such an item starts no new
+In mode queue, each slot of the job puts an item into the queue (see `queue_mode`). Such an item starts no new
 run, because the slot has a run already. This run continues each time that the job receives the item. It ends when the
 item leaves the queue for good.
 """
@@ -15,9 +15,9 @@ from dataclasses import replace
 
 from peercron.core.apply import ledger
 from peercron.core.apply.flows.lifecycle import begin_flow
-from peercron.core.apply.message_queue_mode import put_item_for_run
 from peercron.core.apply.message_queues import DEPARTURES
 from peercron.core.apply.queue_deliveries import create_delivery, remove_item_of_run, return_items, take_from_delivery
+from peercron.core.apply.queue_mode import put_item_for_run
 from peercron.core.apply.runs import advance, begin, end, live_runs, take_turn, update_waiting_runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse

@@ -22,14 +22,14 @@ from __future__ import annotations
 from itertools import islice
 
 from peercron.core import placement
-from peercron.core.apply import ledger, placement_state, shards
+from peercron.core.apply import ledger, placement_history, shards
 from peercron.core.apply.attempt_grants import NEXT_GRANT, SHARED_LEVEL, grant, held_up, is_shared, wait
-from peercron.core.apply.capacity_queues import stop_waiting, wait_for_room
 from peercron.core.apply.flows.lifecycle import add_run, begin_flow, has_begun, waits_for_flow
 from peercron.core.apply.job_locks import leave_lock_queue
-from peercron.core.apply.message_queue_mode import put_item_for_run
+from peercron.core.apply.node_capacity_queues import stop_waiting, wait_for_room
 from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_deliveries import settle_item_of_run
+from peercron.core.apply.queue_mode import put_item_for_run
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands import CancelRun
@@ -308,7 +308,7 @@ def use_room(state: ClusterState, member_id: str) -> None:
 def start(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> None:
     """Start an attempt of the run on the member that placement has chosen. `why`: the reason for the choice."""
     grant(state, job, run, member, why)
-    placement_state.remember(state, job, member)
+    placement_history.remember(state, job, member)
 
 
 def _start_shards(state: ClusterState, job: Job, run: Run) -> None:

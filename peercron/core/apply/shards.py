@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from peercron.core.apply.capacity_queues import stop_waiting
+from peercron.core.apply.node_capacity_queues import stop_waiting
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import BARRIER_MS_MAX
 from peercron.core.model.jobs import Job

@@ -16,7 +16,7 @@ from hashlib import blake2b
 from typing import Final
 
 from peercron.core.apply.attempts import lose_attempt
-from peercron.core.apply.flows.followers import notify_followers
+from peercron.core.apply.flows.downstream_jobs import notify_followers
 from peercron.core.apply.locks import drop_waiters_of_member
 from peercron.core.apply.raft_configuration import begin_generation, remember_names
 from peercron.core.apply.runs import advance, cancel, live_runs
@@ -31,7 +31,7 @@ from peercron.core.limits import (
     RESTORE_PARTS_MAX,
 )
 from peercron.core.model.alerts import OF_JOBS, Problem
-from peercron.core.model.restore_progress import Stage
+from peercron.core.model.snapshot_restore import Stage
 from peercron.core.reasons import CODES_LEVEL, coded
 from peercron.units import counted
 

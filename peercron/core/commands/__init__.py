@@ -22,7 +22,7 @@ from peercron.core.commands.alerts import (
 from peercron.core.commands.audit import RecordChange
 from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
-from peercron.core.commands.events import CallHook, EmitEvent, StagePayload
+from peercron.core.commands.external_triggers import CallHook, EmitEvent, StagePayload
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.jobs import (
     AdoptJobs,

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from peercron.core.model.health_checks import Check
-from peercron.core.model.job_tasks import Task
 from peercron.core.model.policies import (
     DEFAULT_MISFIRE,
     KEEP_AS_NODE,
@@ -31,6 +30,7 @@ from peercron.core.model.policies import (
     Require,
     Retry,
 )
+from peercron.core.model.task_kinds import Task
 from peercron.core.model.triggers import ProbeTrigger, Trigger
 
 

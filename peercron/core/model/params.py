@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_BYTES_MAX, PARAMS_MAX
-from peercron.core.model.job_tasks import HttpTask, Task
+from peercron.core.model.task_kinds import HttpTask, Task
 from peercron.core.reasons import coded
 
 #: Parameters, each as (name, value).
@@ -17,7 +17,7 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 def flaw(params: Params, task: Task) -> str:
     """Return the first problem in the parameters of a run with this task, as a reason code. Empty: there is none.
 
-    >>> from peercron.core.model.job_tasks import CommandTask
+    >>> from peercron.core.model.task_kinds import CommandTask
     >>> from peercron.core.reasons import words
     >>> words(flaw((("day", "mon"), ("Day", "tue")), CommandTask(("true",))))
     'params.Day: another parameter would set the same environment variable, PEERCRON_PARAM_DAY'

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from peercron.core.model.health_checks import Check
-from peercron.core.model.job_tasks import EnvEntry
+from peercron.core.model.task_kinds import EnvEntry
 
 
 class DstGap(StrEnum):

@@ -8,7 +8,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FAILBACK_HOLD_MS_MAX, FLAP_DOUBLINGS_MAX, FLAP_FORGOTTEN_MS
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
-from peercron.core.model.placement_state import Wellness
+from peercron.core.model.placement_history import Wellness
 from peercron.core.queries.health_checks import results_of
 
 
@@ -38,7 +38,7 @@ def hold_ms(definition: Definition, falls: int) -> int:
 
     Each recent failure after the first doubles this time, up to a limit.
 
-    >>> from peercron.core.model.job_tasks import CommandTask
+    >>> from peercron.core.model.task_kinds import CommandTask
     >>> from peercron.core.model.triggers import ManualTrigger
     >>> job = Definition("a", ManualTrigger(), CommandTask(("true",)), failback_after_ms=60_000)
     >>> [hold_ms(job, falls) for falls in (0, 1, 2, 3, 4, 99)]

@@ -11,10 +11,10 @@ from collections.abc import Sequence
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LACKING_KEPT
-from peercron.core.model.job_tasks import ClassTask
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.runs import AttemptState, Run
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.placement.eligibility import is_candidate
 from peercron.core.reasons import coded, joined
 

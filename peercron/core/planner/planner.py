@@ -42,10 +42,10 @@ from peercron.core.placement.shard_actions import (
     shard_problem,
     with_shards,
 )
-from peercron.core.planner.capacity_queues import free_places, runs_with_room
 from peercron.core.planner.constants import AT_ONCE, REST_MS
 from peercron.core.planner.cursors import is_pending, next_fire
 from peercron.core.planner.lock_grants import LockPlanner
+from peercron.core.planner.node_capacity_queues import free_places, runs_with_room
 from peercron.core.planner.pause_ends import PausePlanner
 from peercron.core.planner.queue_item_runs import QueuePlanner
 from peercron.core.planner.slice_mode import SlicePlanner

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_RUNS_MAX, NODE_UNSTARTED_MAX
-from peercron.core.model.job_tasks import HttpTask, TcpTask
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.runs import AttemptState, Run
+from peercron.core.model.task_kinds import HttpTask, TcpTask
 from peercron.core.queries.locks import waiter_id_of
 from peercron.core.reasons import coded
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.incoming_payloads import Payload
-from peercron.core.model.job_tasks import HttpTask, Task
 from peercron.core.model.runs import Run
+from peercron.core.model.task_kinds import HttpTask, Task
 
 #: HTTP methods whose requests have no body.
 _WITHOUT_BODY = ("GET", "HEAD")

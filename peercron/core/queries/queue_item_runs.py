@@ -9,11 +9,11 @@ from typing import Any
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX, NAME_LENGTH_MAX
-from peercron.core.model.job_tasks import HttpTask, Task
 from peercron.core.model.jobs import Definition
 from peercron.core.model.message_queues import DEAD_LETTER_SUFFIX, Item, QueueIndex
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import Run
+from peercron.core.model.task_kinds import HttpTask, Task
 from peercron.core.model.triggers import ManualTrigger, QueueTrigger
 from peercron.core.names import is_valid_name
 from peercron.core.reasons import coded

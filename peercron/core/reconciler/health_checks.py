@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from peercron.core import placement
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.health_checks import Check
-from peercron.core.queries.trigger_topics import CHECKED
+from peercron.core.queries.jobs_by_topic import CHECKED
 
 
 @dataclass(frozen=True, slots=True)

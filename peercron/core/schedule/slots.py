@@ -46,8 +46,8 @@ from croniter import CroniterBadDateError, croniter
 from peercron.core.limits import EVERY_MS_MIN
 from peercron.core.model.triggers import AtTrigger, CronTrigger, DstGap, DstOverlap, EveryTrigger, Trigger
 from peercron.core.schedule.cron import EVERY_DAY, ExpressionError, Field, Pick, parse, pick_for, picks_by_uid
+from peercron.core.schedule.dialect_hints import translation
 from peercron.core.schedule.dst import LAST_S, Slots
-from peercron.core.schedule.other_dialects import translation
 from peercron.core.schedule.times_of_day import TimesOfDay
 from peercron.core.schedule.zones import DAY, next_change, similar_zone, zone_named
 

@@ -35,16 +35,16 @@ from peercron.core.limits import (
     URL_LENGTH_MAX,
 )
 from peercron.core.model import params
-from peercron.core.model.job_tasks import ClassTask, CommandTask
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import SIDE_BY_SIDE, Guarantee, Keep, Mode, OnAbsent, Overlap, Require
+from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger, Trigger
 from peercron.core.names import JOB_NAMES_LEVEL, is_valid_job_name, is_valid_name
 from peercron.core.queries.queue_item_runs import flaw_of_queue
 from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_calendars
 from peercron.core.validation.health_checks import flaw_of_checks
-from peercron.core.validation.job_tasks import flaw_of_task
+from peercron.core.validation.task_kinds import flaw_of_task
 from peercron.core.validation.unscheduled_triggers import flaw_of_event_trigger
 
 #: Overlap policies that a node can apply without the cluster.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from peercron.core.expressions.state_conditions import ConditionError, parse
 from peercron.core.limits import CONDITION_LENGTH_MAX, URL_LENGTH_MAX
-from peercron.core.model.job_tasks import EnvEntry, SecretSource
+from peercron.core.model.task_kinds import EnvEntry, SecretSource
 from peercron.core.model.triggers import (
     ConditionTrigger,
     EventTrigger,

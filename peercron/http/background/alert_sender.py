@@ -19,12 +19,12 @@ from peercron.alerts.senders import PAGERDUTY_NOTICES_MAX, NotSent, Outbox, send
 from peercron.clock import Clock
 from peercron.core.commands import BeginMessage, RecordDelivery
 from peercron.core.model.alerts import Channel, ChannelKind, Notice
-from peercron.core.schedule.alert_hours import is_quiet, last_time_of_day
+from peercron.core.schedule.quiet_hours import is_quiet, last_time_of_day
 from peercron.errors import PeercronError, ProposalError
 from peercron.http.activity_report import report_since
 from peercron.http.background.periodic_loop import repeating
 from peercron.http.interfaces import CLOCK, NODE, NodePort
-from peercron.http.peer_requests import PEERS
+from peercron.http.outgoing_session import PEERS
 
 log = logging.getLogger(__name__)
 

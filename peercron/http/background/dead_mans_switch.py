@@ -18,7 +18,7 @@ from peercron.core.commands import RecordPing
 from peercron.errors import ProposalError
 from peercron.http.background.periodic_loop import repeating
 from peercron.http.interfaces import CLOCK, NODE, NodePort
-from peercron.http.peer_requests import PEERS
+from peercron.http.outgoing_session import PEERS
 
 log = logging.getLogger(__name__)
 

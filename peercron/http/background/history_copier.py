@@ -25,7 +25,7 @@ from peercron.history.limits import ROWS_PER_COPY_MAX
 from peercron.history.queries import gaps
 from peercron.http.background.periodic_loop import repeating
 from peercron.http.interfaces import CERTIFICATES, CLOCK, NODE, NodePort
-from peercron.http.peer_requests import PEERS, url_of
+from peercron.http.outgoing_session import PEERS, url_of
 from peercron.http_credentials import root_credential
 from peercron.tls.certificates import NodeCertificates
 

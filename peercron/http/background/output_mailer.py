@@ -20,7 +20,7 @@ from peercron.alerts.mail import MailSettings, NotDelivered, send_mail, sender_o
 from peercron.alerts.message import Message
 from peercron.clock import Clock
 from peercron.core.doctor.finding import Finding, warning
-from peercron.core.model.job_tasks import CommandTask, Task
+from peercron.core.model.task_kinds import CommandTask, Task
 from peercron.core.names import short_name
 from peercron.execution.output_copies import write_whole
 from peercron.http.interfaces import NodePort

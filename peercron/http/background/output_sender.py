@@ -28,7 +28,7 @@ from peercron.execution.output_search import attempt_of
 from peercron.http.background.output_mailer import OutputMailer
 from peercron.http.background.periodic_loop import repeating
 from peercron.http.interfaces import CERTIFICATES, CLOCK, NODE, NodePort
-from peercron.http.peer_requests import PEERS, url_of
+from peercron.http.outgoing_session import PEERS, url_of
 from peercron.http_credentials import root_credential
 from peercron.tls.certificates import NodeCertificates
 

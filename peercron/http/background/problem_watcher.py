@@ -23,7 +23,7 @@ from peercron.core.limits import PROBLEM_REPORTS_MAX
 from peercron.core.model.alerts import OF_JOBS, REPORTED, ProblemKind, ProblemReport
 from peercron.core.queries.alert_recipients import is_reminder_due, untold_channels
 from peercron.core.queries.expectations import broken_expectations
-from peercron.core.queries.trigger_topics import EXPECTING
+from peercron.core.queries.jobs_by_topic import EXPECTING
 from peercron.core.reasons import coded
 from peercron.errors import ProposalError
 from peercron.http.background.periodic_loop import repeating

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from peercron.core import limits
 from peercron.http.openapi.field_types import DURATION, IN_NAMESPACE, JOB_NAME, NAME
-from peercron.jobspec.job_tasks import METHODS
+from peercron.jobspec.task_kinds import METHODS
 
 Schema = dict[str, Any]
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import DeleteCalendar, SetCalendar
-from peercron.http.routes.pools_and_calendars import NamedTable
+from peercron.http.routes.named_row_routes import NamedTable
 
 
 def calendar_view(state: ClusterState, name: str) -> dict[str, Any]:

@@ -18,7 +18,7 @@ from peercron.core.views.json_rows import instant
 from peercron.errors import JobNotFound
 from peercron.history.queries import Window, following_slot, incidents, is_known, slots_of_job
 from peercron.http.errors import BadRequest
-from peercron.http.history_answers import missing, now_ms
+from peercron.http.history_queries import missing, now_ms
 from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state
 from peercron.http.response import json_response

@@ -14,8 +14,8 @@ from peercron.core.commands import CallHook, EmitEvent, StagePayload
 from peercron.core.feature_level import SINCE
 from peercron.core.limits import PAYLOAD_BYTES_MAX, PAYLOAD_PART_BYTES_MAX
 from peercron.core.model.incoming_payloads import Payload
-from peercron.core.model.job_tasks import CommandTask, EnvEntry
 from peercron.core.model.params import flaw
+from peercron.core.model.task_kinds import CommandTask, EnvEntry
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.reasons import words
@@ -25,9 +25,9 @@ from peercron.execution.shepherd.environment import Unresolved, resolve
 from peercron.http.auth import CALLER, authorize, caller_of
 from peercron.http.body_fields import json_body, parse_json, read_fields
 from peercron.http.commit import commit, propose, was_committed_before
-from peercron.http.cross_origin import check_host
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK, node_of
+from peercron.http.origin_and_host_checks import check_host
 from peercron.http.request_parameters import Route, fresh_state, with_namespace
 from peercron.http.response import json_response
 from peercron.http.routes.jobs import find_job, job_key

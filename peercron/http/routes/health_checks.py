@@ -14,7 +14,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.tokens import Scope
 from peercron.core.queries import health_checks as health_rules
-from peercron.core.queries.trigger_topics import CHECKED
+from peercron.core.queries.jobs_by_topic import CHECKED
 from peercron.core.reasons import words
 from peercron.core.views import json_rows
 from peercron.http.interfaces import node_of

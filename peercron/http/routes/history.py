@@ -30,7 +30,7 @@ from peercron.history.queries import (
 from peercron.http.activity_report import report_since
 from peercron.http.background.history_copier import ALWAYS_MS, copy_page
 from peercron.http.errors import BadRequest
-from peercron.http.history_answers import missing, now_ms, query_since_ms
+from peercron.http.history_queries import missing, now_ms, query_since_ms
 from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import (
     READ_PARAMETERS,

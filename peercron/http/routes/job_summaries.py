@@ -12,10 +12,10 @@ from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import JOBS_MAX
-from peercron.core.model.job_tasks import ClassTask, CommandTask, HttpTask, Task
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.model.slice_mode import is_leaderless
+from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, Task
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.packed_runs import duration_of_last_run, unpack_entry
 from peercron.core.reasons import words

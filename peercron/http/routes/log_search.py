@@ -20,9 +20,9 @@ from peercron.core.queries.packed_runs import find_entry, find_run
 from peercron.core.views.json_rows import instant
 from peercron.execution.output_search import Match, find_text
 from peercron.http.errors import BadRequest
-from peercron.http.history_answers import query_since_ms
+from peercron.http.history_queries import query_since_ms
 from peercron.http.interfaces import CERTIFICATES, NodePort, node_of
-from peercron.http.peer_requests import PEERS, url_of
+from peercron.http.outgoing_session import PEERS, url_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_integer
 from peercron.http.response import json_response
 from peercron.http.routes.run_logs import FORWARDED

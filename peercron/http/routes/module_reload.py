@@ -16,7 +16,7 @@ from peercron.errors import ConfigError, Problem
 from peercron.http.body_fields import read_fields
 from peercron.http.commit import record_change
 from peercron.http.interfaces import CERTIFICATES, NodePort, node_of
-from peercron.http.peer_requests import PEERS, url_of
+from peercron.http.outgoing_session import PEERS, url_of
 from peercron.http.request_parameters import Route, fresh_state
 from peercron.http.response import json_response
 from peercron.http.routes.members import require_member

@@ -8,7 +8,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import DeletePool, SetPool
 from peercron.core.limits import POOL_SIZE_MAX
 from peercron.core.queries.capacity import pool_use
-from peercron.http.routes.pools_and_calendars import NamedTable
+from peercron.http.routes.named_row_routes import NamedTable
 
 
 def pool_view(state: ClusterState, name: str) -> dict[str, Any]:

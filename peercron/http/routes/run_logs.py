@@ -27,9 +27,9 @@ from peercron.execution.output_copies import SUFFIX, archive_path
 from peercron.http.auth import authorize_again
 from peercron.http.background.output_sender import keepers
 from peercron.http.disconnects import is_disconnected
-from peercron.http.history_answers import find_old_run
+from peercron.http.history_queries import find_old_run
 from peercron.http.interfaces import CERTIFICATES, OUTPUT_COPIES, NodePort, node_of
-from peercron.http.peer_requests import PEERS, url_of
+from peercron.http.outgoing_session import PEERS, url_of
 from peercron.http.request_parameters import READ_PARAMETERS, fresh_state, query_flag, query_integer
 from peercron.tls.handshake_errors import reason_of, tls_errors
 from peercron.units import counted

@@ -26,7 +26,7 @@ from peercron.http.auth import authenticate_attempt
 from peercron.http.body_fields import as_integer, read_fields
 from peercron.http.commit import commit
 from peercron.http.errors import BadRequest
-from peercron.http.history_answers import find_old_run
+from peercron.http.history_queries import find_old_run
 from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import (
     BLOCKING_PARAMETERS,

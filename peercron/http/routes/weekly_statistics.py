@@ -12,7 +12,7 @@ from peercron.core.views.json_rows import instant
 from peercron.errors import JobNotFound
 from peercron.history.queries import Window, is_known
 from peercron.history.weekly_statistics import Week, monday_before, weeks_of_job
-from peercron.http.history_answers import missing, now_ms
+from peercron.http.history_queries import missing, now_ms
 from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_integer
 from peercron.http.response import json_response

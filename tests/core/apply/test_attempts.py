@@ -21,8 +21,8 @@ from peercron.core.commands import (
 )
 from peercron.core.commands.runs import NEVER_STARTED
 from peercron.core.limits import CHECKPOINT_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX, RESULT_BYTES_MAX
-from peercron.core.model.job_tasks import ClassTask
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.reasons import coded
 from tests.core.builders import (

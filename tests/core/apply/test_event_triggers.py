@@ -28,10 +28,10 @@ from peercron.core.commands import (
 )
 from peercron.core.model.health_checks import TRIGGER_CHECK, Check, CommandProbe, EndpointProbe, FileProbe
 from peercron.core.model.health_results import HealthReport
-from peercron.core.model.job_tasks import ClassTask, HttpTask
 from peercron.core.model.members import Configuration, Seat
 from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import AttemptState, RunState
+from peercron.core.model.task_kinds import ClassTask, HttpTask
 from peercron.core.model.triggers import EventTrigger, HookTrigger, ProbeTrigger, QueueTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.packed_runs import entries_of

@@ -20,7 +20,7 @@ from peercron.core.model.event_log import EventLog
 from peercron.core.model.health_checks import Check, CommandProbe, EndpointProbe
 from peercron.core.model.health_results import CheckProgress, HealthReport, after_result
 from peercron.core.model.members import Configuration, Role, Seat
-from peercron.core.model.placement_state import Wellness
+from peercron.core.model.placement_history import Wellness
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.health_checks import health_problem
 from peercron.core.reasons import words

@@ -11,10 +11,10 @@ from peercron.core.apply import jobs, ledger
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
 from peercron.core.commands import ApplyJobs, CancelRun, DeleteJob, PauseJob, PutJob, ResumeJob, RunJob, SetPool
-from peercron.core.model.job_tasks import CommandTask, EnvEntry, HttpTask, SecretSource
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Misfire, Mode, Overlap
 from peercron.core.model.runs import AttemptState, RunState
+from peercron.core.model.task_kinds import CommandTask, EnvEntry, HttpTask, SecretSource
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger
 from peercron.core.queries.packed_runs import entries_of, find_entry
 from peercron.core.reasons import words

@@ -25,10 +25,10 @@ from peercron.core.commands import (
     ResumeJob,
     TakeItem,
 )
-from peercron.core.model.job_tasks import HttpTask
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Concurrency, Mode, Retry
 from peercron.core.model.runs import AttemptState, Run, RunState
+from peercron.core.model.task_kinds import HttpTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.queue_item_runs import item_facts, queue_index, with_item

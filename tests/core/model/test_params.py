@@ -9,9 +9,9 @@ from peercron.core.command_result import Refusal
 from peercron.core.commands import OpenSession, PutJob, RunJob
 from peercron.core.feature_level import objection
 from peercron.core.limits import PARAMS_BYTES_MAX, PARAMS_MAX
-from peercron.core.model.job_tasks import CommandTask, HttpTask, Task
 from peercron.core.model.params import flaw, variable
 from peercron.core.model.policies import Overlap
+from peercron.core.model.task_kinds import CommandTask, HttpTask, Task
 from peercron.core.reasons import words
 from tests.core.builders import (
     NOW,

@@ -12,12 +12,12 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import DrainMember, ExpireSession, OpenSession
 from peercron.core.limits import NODE_UNSTARTED_MAX
 from peercron.core.model.health_checks import Check, CommandProbe
-from peercron.core.model.job_tasks import ClassTask
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.core.model.policies import Concurrency, Losers, Mode
-from peercron.core.model.restore_progress import Stage
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
+from peercron.core.model.snapshot_restore import Stage
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.placement import choose, eligible, ineligibility, may_run, members_to_wait_for, placeable
 from peercron.core.placement.eligibility import (
     WAITING_SHARDS_LEVEL,

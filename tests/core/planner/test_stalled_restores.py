@@ -10,7 +10,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands import AbandonRestore
 from peercron.core.limits import RESTORE_IDLE_MS_MAX
-from peercron.core.model.restore_progress import Stage
+from peercron.core.model.snapshot_restore import Stage
 from peercron.core.planner.planner import Planner
 from peercron.core.planner.stalled_restores import RestorePlanner
 from tests.core.builders import NOW

@@ -25,7 +25,7 @@ from peercron.core.model.policies import Expect, FlowPolicy, Mode, Overlap, Retr
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.queries.expectations import broken_expectations, duration_of_flow
-from peercron.core.queries.trigger_topics import EXPECTING
+from peercron.core.queries.jobs_by_topic import EXPECTING
 from peercron.core.reasons import coded
 from tests.core.builders import HOUR, NOW, SECOND, cluster, definition, done, finished, fired, job, only_run, place, put
 

@@ -8,8 +8,8 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.incoming_payloads import Payload
-from peercron.core.model.job_tasks import CommandTask, HttpTask
 from peercron.core.model.runs import Run, RunState
+from peercron.core.model.task_kinds import CommandTask, HttpTask
 from peercron.core.queries.incoming_payloads import event_variables, payload_of, with_payload
 
 PAYLOAD = Payload((b'{"a"', b":1}"), "application/json")

@@ -10,10 +10,10 @@ import pytest
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import PutItem
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX, NAME_LENGTH_MAX
-from peercron.core.model.job_tasks import CommandTask, HttpTask
 from peercron.core.model.message_queues import Delivery
 from peercron.core.model.policies import Concurrency, Guarantee, Mode
 from peercron.core.model.runs import Run, RunState
+from peercron.core.model.task_kinds import CommandTask, HttpTask
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger, QueueTrigger
 from peercron.core.queries.queue_item_runs import (
     flaw_of_queue,

@@ -14,9 +14,9 @@ from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, SLICE_GUARD_MS, SLICE_RO
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.core.model.policies import Misfire, MisfirePolicy, Mode, Overlap
-from peercron.core.model.restore_progress import Stage
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import SliceEntry
+from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.triggers import EveryTrigger
 from peercron.core.reasons import words
 from peercron.core.reconciler.slice_mode import (

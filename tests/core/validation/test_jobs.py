@@ -16,7 +16,6 @@ from peercron.core.model.health_checks import (
     ProcessProbe,
     UrlProbe,
 )
-from peercron.core.model.job_tasks import ClassTask, CommandTask, EnvEntry, HttpTask, SecretSource, TcpTask
 from peercron.core.model.policies import (
     Concurrency,
     FlowPolicy,
@@ -29,6 +28,7 @@ from peercron.core.model.policies import (
     Require,
     Retry,
 )
+from peercron.core.model.task_kinds import ClassTask, CommandTask, EnvEntry, HttpTask, SecretSource, TcpTask
 from peercron.core.model.triggers import AtTrigger, CronTrigger, HookTrigger, ManualTrigger, ProbeTrigger
 from peercron.core.reasons import code_of
 from peercron.core.validation.jobs import flaw

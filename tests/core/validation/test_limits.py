@@ -19,9 +19,9 @@ from peercron.core.model.health_checks import (
     ProcessProbe,
     UrlProbe,
 )
-from peercron.core.model.job_tasks import ClassTask, CommandTask, EnvEntry, HttpTask, SecretSource, Task, TcpTask
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Concurrency, Expect, FlowPolicy, Misfire, Mode, Notify, Retry
+from peercron.core.model.task_kinds import ClassTask, CommandTask, EnvEntry, HttpTask, SecretSource, Task, TcpTask
 from peercron.core.model.triggers import (
     AtTrigger,
     ConditionTrigger,

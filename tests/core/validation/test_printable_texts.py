@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from peercron.core.model.health_checks import TRIGGER_CHECK, Check, EndpointProbe, FileProbe, ProcessProbe, UrlProbe
-from peercron.core.model.job_tasks import EnvEntry, HttpTask, SecretSource, TcpTask
+from peercron.core.model.task_kinds import EnvEntry, HttpTask, SecretSource, TcpTask
 from peercron.core.model.triggers import HookTrigger, ProbeTrigger
 from peercron.core.validation.jobs import flaw
 from tests.core.builders import definition

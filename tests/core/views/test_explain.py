@@ -20,10 +20,10 @@ from peercron.core.commands import (
 )
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.health_checks import TRIGGER_CHECK, Check, FileProbe
-from peercron.core.model.job_tasks import ClassTask
 from peercron.core.model.policies import Concurrency, Mode, Overlap, Retry
-from peercron.core.model.restore_progress import Stage
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.snapshot_restore import Stage
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import (
     AtTrigger,
     ConditionTrigger,

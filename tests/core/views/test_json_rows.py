@@ -13,8 +13,8 @@ from peercron.core.feature_level import default_of, late_fields
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.key_values import Key
 from peercron.core.model.policies import Mode, Overlap, Retry
-from peercron.core.model.restore_progress import Stage
 from peercron.core.model.runs import AttemptState, Run, RunState, Shard
+from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.views.json_rows import (
     chosen_jobs,

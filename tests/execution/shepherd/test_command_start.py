@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from peercron.core.model.job_tasks import CommandTask, EnvEntry, SecretSource
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import CommandTask, EnvEntry, SecretSource
 from peercron.execution import linux
 from peercron.execution.attempt_records import MARK_VARIABLE
 from peercron.execution.cpu_time_slice import DEFAULT_NS

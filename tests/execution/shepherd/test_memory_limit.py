@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import CommandTask
 from peercron.execution.limits import MEMORY_COUNT_S, MEMORY_COUNT_SHARE
 from peercron.execution.shepherd import memory_limit
 from peercron.execution.shepherd.memory_limit import MemoryLimit

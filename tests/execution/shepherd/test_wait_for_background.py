@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from peercron.core.model.job_tasks import Background, CommandTask
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import Background, CommandTask
 from peercron.execution import host_processes, linux
 from peercron.execution.host_processes import Process
 from peercron.execution.shepherd.wait_for_background import stay_with_background

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.model.job_tasks import ClassTask, CommandTask, HttpTask, Task, TcpTask
+from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, Task, TcpTask
 from peercron.http.routes.job_summaries import TASK_CHARACTERS_MAX, task_text
 from tests.http.conftest import Site
 

@@ -8,7 +8,7 @@ import pytest
 
 from peercron.core.commands import ExpireSession
 from peercron.http.routes import module_reload
-from peercron.node.imported_jobs import ModuleResult
+from peercron.node.jobs_from_modules import ModuleResult
 from tests.http.conftest import StartSite
 
 PATH = "/v1/modules:reload"

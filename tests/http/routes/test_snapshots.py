@@ -15,8 +15,8 @@ from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import AdoptSnapshot, BeginRestore, Command, EndRuns, Once, PutJob, PutKey, StageSnapshot
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.jobs import Definition
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
 from peercron.core.views.json_rows import digest
 from peercron.errors import NoLeader, OutcomeUnknown, PeercronError, Refused

@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import Any
 
 from peercron.core.commands import PutJob
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.jobs import Definition
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
 from peercron.core.queries.packed_runs import entries_of
 from peercron.errors import PeercronError

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from peercron.core.commands import ApplyJobs
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.jobs import Definition
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.host import EPOCH_MS

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any
 
-from peercron.client.background_requests import UnfinishedRequests
+from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.locks import Lock, LockOptions
 from peercron.client.session import RecentlyLost
 from peercron.core.commands import AcquireLock, ReleaseLock

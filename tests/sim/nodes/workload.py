@@ -9,9 +9,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from peercron.core.commands import CancelRun, DeleteJob, DeleteKey, PauseJob, PutKey, ResumeJob, RunJob
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee, Misfire, MisfirePolicy, OnDisconnect, Overlap
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.errors import OutcomeUnknown, Refused
 from peercron.node import NodeApi

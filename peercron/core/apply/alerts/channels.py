@@ -18,7 +18,7 @@ from peercron.core.limits import (
 from peercron.core.model.alerts import Channel
 from peercron.core.names import is_valid_name
 from peercron.core.reasons import free_text
-from peercron.core.schedule.alert_hours import minute_of_day, quiet_minutes
+from peercron.core.schedule.quiet_hours import minute_of_day, quiet_minutes
 
 
 def set_channel(state: ClusterState, command: SetChannel) -> Verdict:

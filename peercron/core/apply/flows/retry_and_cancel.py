@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from peercron.core.apply import ledger
-from peercron.core.apply.flows.followers import start_step
+from peercron.core.apply.flows.downstream_jobs import start_step
 from peercron.core.apply.flows.lifecycle import close_flow, forget_steps, reopen_flow
 from peercron.core.apply.runs import cancel_flow, enqueue
 from peercron.core.cluster_state import ClusterState

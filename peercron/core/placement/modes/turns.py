@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
-from peercron.core.model.placement_state import Place
+from peercron.core.model.placement_history import Place
 from peercron.core.model.runs import Run
 from peercron.core.placement.eligibility import may_run
 from peercron.core.placement.result import Choice, preferred_members

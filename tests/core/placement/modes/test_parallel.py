@@ -21,10 +21,10 @@ from peercron.core.commands import (
 from peercron.core.limits import BARRIER_MS_MAX
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.health_results import Opinion
-from peercron.core.model.job_tasks import ClassTask
 from peercron.core.model.policies import Backoff, Concurrency, Guarantee, Mode, Overlap, Quorum, Retry, RetryOn
-from peercron.core.model.restore_progress import Stage
 from peercron.core.model.runs import AttemptState, Run, RunState
+from peercron.core.model.snapshot_restore import Stage
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.placement import NO_NODE
 from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL, shard_reason, substitute
 from peercron.core.placement.shard_actions import live_shards

@@ -13,7 +13,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.commands import DeleteJob, DrainMember, ExpireSession, FailBack, OpenSession, PutJob, RunJob
 from peercron.core.limits import FLAP_FORGOTTEN_MS
-from peercron.core.model.placement_state import Incumbent
+from peercron.core.model.placement_history import Incumbent
 from peercron.core.model.policies import Failback, Mode, Retry, RetryOn
 from peercron.core.model.runs import AttemptState
 from peercron.core.reasons import coded, words

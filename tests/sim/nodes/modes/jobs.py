@@ -7,7 +7,6 @@ from collections.abc import Callable
 from typing import Any
 
 from peercron.core.model.health_checks import Check, CommandProbe
-from peercron.core.model.job_tasks import CommandTask
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import (
     Backoff,
@@ -24,6 +23,7 @@ from peercron.core.model.policies import (
     Retry,
     RetryOn,
 )
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import ConditionTrigger, EveryTrigger, ManualTrigger
 
 NAMESPACE = "default"

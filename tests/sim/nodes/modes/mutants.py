@@ -9,7 +9,7 @@ from typing import Any
 from unittest.mock import patch
 
 from peercron.core import placement
-from peercron.core.apply import attempt_grants, placement_state, queue_deliveries, state_condition_triggers
+from peercron.core.apply import attempt_grants, placement_history, queue_deliveries, state_condition_triggers
 from peercron.core.apply import key_values as key
 from peercron.core.apply.queue_deliveries import settle_item
 from peercron.core.cluster_state import ClusterState
@@ -147,7 +147,7 @@ def settles_all(state: ClusterState, token: int, reason: str, *, done: bool) -> 
 MUTANTS: dict[str, Mutant] = {
     # In mode `turns`, each node gets its turn.
     "a node stays first after its turn": Mutant(
-        instead(placement_state, "moved_back", lambda line, member_id: line), ("turns",), ("turns",)
+        instead(placement_history, "moved_back", lambda line, member_id: line), ("turns",), ("turns",)
     ),
     # In mode `contend`, one node at a time runs the job.
     "contenders run together": Mutant(

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from peercron.core.apply import apply, message_queue_mode, queue_deliveries, queue_item_runs
+from peercron.core.apply import apply, queue_deliveries, queue_item_runs, queue_mode
 from peercron.core.apply import runs as run
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal
@@ -470,7 +470,7 @@ def test_every_slot_has_one_item_and_one_outcome(seed: int) -> None:
         (run, "waits_in_queue", lambda run: False),
         (queue_deliveries, "remove_item_of_run", lambda state, run: None),
         (queue_item_runs, "posted_run", lambda state, key, item: None),
-        (message_queue_mode, "payload_of", lambda run: b"x" * 10**7),
+        (queue_mode, "payload_of", lambda run: b"x" * 10**7),
     ],
     ids=["runs start without items", "items outlive runs", "items get second runs", "queues refuse items"],
 )

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from peercron.core import limits
-from peercron.core.model.job_tasks import (
+from peercron.core.model.task_kinds import (
     Background,
     ClassTask,
     CommandTask,

@@ -16,9 +16,9 @@ from peercron.core.commands import ApplyJobs, Command, PauseJob, PutJob
 from peercron.errors import NoLeader, Refused
 from peercron.execution.interfaces import ImportedModule
 from peercron.jobspec import JobsDocument, read_document, read_job
-from peercron.node import imported_jobs
-from peercron.node.import_problems import ImportProblems
-from peercron.node.imported_jobs import JobImports, ModuleResult, import_command, skipped_jobs
+from peercron.node import jobs_from_modules
+from peercron.node.jobs_from_modules import JobImports, ModuleResult, import_command, skipped_jobs
+from peercron.node.module_import_problems import ImportProblems
 from tests.core.builders import NOW, cluster, done
 from tests.manual_time_loop import call_at_once, run_in_manual_time
 
@@ -105,7 +105,7 @@ def test_an_import_that_waits_for_upgrades_logs_each_fact_once(
         await JobImports(site, Mock(scan=AsyncMock(return_value=[module])), Mock()).run()
         return asyncio.get_running_loop().time()
 
-    assert run_in_manual_time(run()) == 3 * imported_jobs.PAUSE_S
+    assert run_in_manual_time(run()) == 3 * jobs_from_modules.PAUSE_S
     logged = [(record.msg, record.__dict__["reason"]) for record in caplog.records if "reason" in record.__dict__]
     assert logged == [("import_waits", "upgrade n2"), ("import_skipped", "the job exists, and no import created it")]
 

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from peercron.clock import ManualClock
-from peercron.node.import_problems import ImportProblems
+from peercron.node.module_import_problems import ImportProblems
 from peercron.wire.untyped_msgpack import pack
 from tests.node.fake_consensus import driver
 

@@ -8,7 +8,7 @@ from datetime import datetime
 
 import pytest
 
-from peercron.cli.history import report
+from peercron.cli.history import activity_report
 from peercron.core.apply.ledger import record_slot, run_id_of_slot
 from peercron.core.commands import ExpireSession, OpenSession
 from peercron.core.feature_level import LEVEL
@@ -75,6 +75,6 @@ def _berlin(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 @pytest.mark.usefixtures("_berlin")
 def test_last_evening_began_before_the_clocks_changed_in_the_night() -> None:
     now = datetime.fromisoformat("2026-10-25T08:00:00+01:00")
-    evening = report._yesterday_evening(now)
+    evening = activity_report._yesterday_evening(now)
     assert evening.isoformat() == "2026-10-24T18:00:00+02:00"
-    assert report.local_text(evening.isoformat(), now) == "18:00"
+    assert activity_report.local_text(evening.isoformat(), now) == "18:00"

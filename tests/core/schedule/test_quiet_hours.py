@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from peercron.core.schedule.alert_hours import is_quiet, last_time_of_day, minute_of_day, quiet_minutes
+from peercron.core.schedule.quiet_hours import is_quiet, last_time_of_day, minute_of_day, quiet_minutes
 
 
 def at(text: str, zone: str = "UTC") -> int:

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from peercron.client.responses import (
+from peercron.client.errors import (
     error_of,
     foreign_response_error,
     more_informative,

@@ -15,7 +15,7 @@ from peercron.core.model.policies import Backoff, Concurrency, Mode, Overlap, Re
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger, QueueTrigger
 from peercron.core.reasons import coded, words
-from peercron.core.views.report import (
+from peercron.core.views.activity_report import (
     LONG_FACTOR,
     LONG_MS_MIN,
     RUNNING_NAMED,

@@ -9,7 +9,7 @@ import pytest
 
 import peercron
 from peercron.core.doctor.finding import Severity
-from peercron.http.findings_from_log import EXPLANATIONS, RECENT_MS, REPORTED_ELSEWHERE, logged_findings
+from peercron.http.logged_warning_findings import EXPLANATIONS, RECENT_MS, REPORTED_ELSEWHERE, logged_findings
 from peercron.recent_warnings import LoggedProblem
 
 NOW_MS = 1_800_000_000_000

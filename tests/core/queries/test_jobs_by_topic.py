@@ -9,7 +9,7 @@ import pytest
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.policies import Expect, FlowPolicy
 from peercron.core.model.triggers import ConditionTrigger, EventTrigger, ProbeTrigger, QueueTrigger
-from peercron.core.queries.trigger_topics import CHECKED, EXPECTING, topics
+from peercron.core.queries.jobs_by_topic import CHECKED, EXPECTING, topics
 from tests.core.builders import definition
 
 PROBE = CommandProbe(("true",))

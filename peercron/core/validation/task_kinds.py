@@ -15,7 +15,7 @@ from peercron.core.limits import (
     TARGET_LENGTH_MAX,
     URL_LENGTH_MAX,
 )
-from peercron.core.model.job_tasks import ClassTask, CommandTask, EnvEntry, HttpTask, Task, TcpTask
+from peercron.core.model.task_kinds import ClassTask, CommandTask, EnvEntry, HttpTask, Task, TcpTask
 from peercron.core.reasons import coded
 
 _DOTTED = r"[A-Za-z_][A-Za-z0-9_]*(?:\.[A-Za-z_][A-Za-z0-9_]*)*"

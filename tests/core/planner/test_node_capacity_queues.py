@@ -38,15 +38,15 @@ from peercron.core.limits import (
 )
 from peercron.core.model.health_checks import Check, EndpointProbe
 from peercron.core.model.health_results import HealthReport
-from peercron.core.model.job_tasks import HttpTask, TcpTask
 from peercron.core.model.jobs import Job
 from peercron.core.model.locks import Claim
 from peercron.core.model.policies import Concurrency, Mode, Overlap, Retry
 from peercron.core.model.runs import AttemptState, Run
+from peercron.core.model.task_kinds import HttpTask, TcpTask
 from peercron.core.model.triggers import AtTrigger, ManualTrigger
 from peercron.core.placement import members_to_wait_for
 from peercron.core.placement.shard_actions import at_barrier, live_shards
-from peercron.core.planner.capacity_queues import free_places, runs_with_room
+from peercron.core.planner.node_capacity_queues import free_places, runs_with_room
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.capacity import room_on
 from peercron.core.views.explain import explain

@@ -21,7 +21,7 @@ from peercron.core.commands import ApplyJobs, Command
 from peercron.errors import ConfigError, Problem, ProposalError
 from peercron.execution.interfaces import Executor, ImportedModule
 from peercron.jobspec import JobsDocument, read_document
-from peercron.node.import_problems import ImportProblems
+from peercron.node.module_import_problems import ImportProblems
 from peercron.recent_warnings import PROBLEMS
 
 log = logging.getLogger(__name__)

@@ -12,7 +12,7 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import FailBack
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
-from peercron.core.model.placement_state import Incumbent, Wellness
+from peercron.core.model.placement_history import Incumbent, Wellness
 from peercron.core.model.policies import Failback, Mode
 from peercron.core.placement import eligible
 from peercron.core.placement.fail_back_delay import after_failure
