@@ -13,7 +13,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import Command, OpenSession, PauseJob, Proposal, PutJob, PutKey
 from peercron.core.model.members import Configuration, MemberInfo, Seat
-from peercron.core.views.json_rows import digest
+from peercron.core.views.state_digest import digest
 from peercron.errors import TooOld
 from peercron.state_machine import StateMachine
 from peercron.wire.codec import pack_proposal

@@ -20,7 +20,7 @@ from peercron.core.commands import (
 )
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
-from peercron.core.views.json_rows import digest
+from peercron.core.views.state_digest import digest
 from peercron.errors import TooOld
 from peercron.state_machine import StateMachine
 from peercron.wire.codec import pack_proposal

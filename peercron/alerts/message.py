@@ -14,7 +14,8 @@ from peercron.core.model.runs import Run, RunState
 from peercron.core.model.triggers import CronTrigger
 from peercron.core.names import short_name
 from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.packed_runs import find_run, has_outcome, unpack_entry
+from peercron.core.queries.packed_runs import has_outcome, unpack_entry
+from peercron.core.queries.runs import find_run
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import zone_named
 from peercron.core.views.json_rows import instant

@@ -56,7 +56,7 @@ class ClusterState:
     job_uids: dict[str, str] = field(default_factory=Table)
     #: Job uid -> the position up to which the job's slots are decided.
     cursors: dict[str, Cursor] = field(default_factory=Table)
-    #: Run id -> live run or shard, in order of creation. `queries.packed_runs.find_run` also finds ended runs.
+    #: Run id -> live run or shard, in order of creation. `queries.runs.find_run` also finds ended runs.
     runs: dict[str, Run] = field(default_factory=Table)
     #: Job uid -> ids of its live runs, in order of creation (absent: none).
     live_runs: dict[str, tuple[str, ...]] = field(default_factory=dict)

@@ -36,7 +36,7 @@ from peercron.core.model.params import Params
 from peercron.core.model.runs import LIVE_RUN_STATES, AttemptState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.planner.planner import Planner
-from peercron.core.queries import packed_runs
+from peercron.core.queries import runs as run_queries
 from peercron.core.queries.packed_flows import places_of_flows
 from peercron.core.reasons import words
 from peercron.core.reconciler.attempts import (
@@ -141,7 +141,7 @@ class LocalCluster:
     def flow(self, name: str, **params: object) -> FlowOutcome:
         """Run a job now, and wait until the whole flow has ended: the job and all jobs that run after it."""
         outcome = self.run(name, **params)
-        run = packed_runs.find_run(self.state, outcome.id)
+        run = run_queries.find_run(self.state, outcome.id)
         if run is None:
             raise RefusedError("conflict", f"{name} did not run: {outcome.reason}")
         if not run.flow:
@@ -176,7 +176,7 @@ class LocalCluster:
         uid = self.state.job_uids.get(_key(name))
         if uid is None:
             raise JobNotFound(_key(name))
-        ended = [entry.run_id for entry in packed_runs.entries_of(self.state, uid)]
+        ended = [entry.run_id for entry in run_queries.entries_of(self.state, uid)]
         outcomes = [self._outcome(run_id) for run_id in (*ended, *self.state.live_runs.get(uid, ()))]
         # Sort: a slot that was skipped ends at once, but an earlier run may still be live.
         return sorted(outcomes, key=lambda outcome: outcome.slot)

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.names import short_name
-from peercron.core.queries import packed_runs
+from peercron.core.queries import runs as run_queries
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.reasons import words
 from peercron.core.views.flows import flow_view
@@ -76,15 +76,15 @@ def flow_outcome(state: ClusterState, flow_id: str) -> FlowOutcome:
 
 def _count_runs(state: ClusterState, job_key: str, flow_id: str) -> int:
     uid = state.job_uids.get(job_key, "")
-    return sum(run.flow == flow_id for run in packed_runs.runs_of(state, uid))
+    return sum(run.flow == flow_id for run in run_queries.runs_of(state, uid))
 
 
 def outcome_of(state: ClusterState, run_id: str, error: BaseException | None) -> Outcome:
     """Return the outcome of a run, or of a slot that got no run. Raises RunNotFound."""
-    run = packed_runs.find_run(state, run_id)
+    run = run_queries.find_run(state, run_id)
     if run is not None:
         return Outcome(run.id, _instant(run.slot_ms), run.state.value, words(run.reason), len(run.attempts), error)
-    entry = packed_runs.find_entry(state, run_id)
+    entry = run_queries.find_entry(state, run_id)
     if entry is None:
         raise RunNotFound(run_id)
     return Outcome(run_id, _instant(entry.slot_ms), entry.outcome.value, words(entry.reason), entry.attempts)

@@ -14,7 +14,7 @@ import pytest
 from aiohttp import web
 
 from peercron.cli import progress, snapshots
-from peercron.core.views.json_rows import digest
+from peercron.core.views.state_digest import digest
 from peercron.errors import OutcomeUnknown
 from peercron.http.routes import snapshots as snapshot_routes
 from tests.cli.conftest import Shell

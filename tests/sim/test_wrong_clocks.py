@@ -10,7 +10,7 @@ from peercron.core.commands import PutJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
-from peercron.core.queries.packed_runs import entries_of
+from peercron.core.queries.runs import entries_of
 from peercron.node import Node
 from tests.sim.nodes.clients import Clients, commit
 from tests.sim.nodes.cluster import Cluster

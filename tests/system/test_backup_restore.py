@@ -15,7 +15,7 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.key_values import Key
-from peercron.core.queries.packed_runs import entries_of
+from peercron.core.queries.runs import entries_of
 from peercron.core.views.json_rows import instant
 from peercron.wire.snapshot import blocks, freeze, read_snapshot
 from peercron.wire.snapshot_file import Header, SnapshotFileReader, SnapshotFileWriter, decompress_chunk

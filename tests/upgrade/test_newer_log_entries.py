@@ -16,7 +16,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
 from peercron.core.commands import OpenSession, Proposal, PutKey
 from peercron.core.model.members import MemberInfo
-from peercron.core.views.json_rows import digest
+from peercron.core.views.state_digest import digest
 from peercron.errors import TooOld
 from peercron.state_machine import StateMachine
 from peercron.wire import codec

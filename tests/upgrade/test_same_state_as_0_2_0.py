@@ -17,7 +17,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
 from peercron.core.commands import OpenSession, Proposal
 from peercron.core.feature_level import level_of
-from peercron.core.views.json_rows import digest, digest_rows
+from peercron.core.views.state_digest import digest, digest_rows
 from peercron.wire.codec import pack_proposal, unpack_proposal
 from tests.core.builders import NOW, info
 from tests.core.random_commands import some_command

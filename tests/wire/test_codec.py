@@ -22,7 +22,7 @@ from peercron.core.model.members import Configuration, Invitation, Member
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState, LedgerEntry, Run
 from peercron.core.model.snapshot_restore import Stage
-from peercron.core.views import json_rows
+from peercron.core.views import state_digest
 from peercron.wire import codec
 from peercron.wire.codec import UnknownRow, from_plain, pack_proposal, to_plain, unpack_proposal
 from tests.wire.format_listing import format_lines
@@ -182,8 +182,8 @@ def test_a_later_field_is_written_only_when_it_differs_from_its_default(row: New
 
 @pytest.mark.usefixtures("later")
 def test_members_of_both_versions_have_the_same_digest() -> None:
-    assert json_rows.plain(Newer("x"))[1:] == json_rows.plain(Older("x"))[1:] == ("x", "forbid")
-    assert json_rows.plain(Newer("x", priority=3))[1:] == ("x", "forbid", 3)
+    assert state_digest.plain(Newer("x"))[1:] == state_digest.plain(Older("x"))[1:] == ("x", "forbid")
+    assert state_digest.plain(Newer("x", priority=3))[1:] == ("x", "forbid", 3)
 
 
 def test_an_unknown_command_is_named() -> None:

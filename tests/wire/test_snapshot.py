@@ -21,6 +21,7 @@ from peercron.core.model.members import Role
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState
 from peercron.core.views import json_rows as views
+from peercron.core.views import state_digest
 from peercron.errors import TooOld
 from peercron.wire import snapshot
 from peercron.wire.snapshot import SnapshotUnreadable, blocks, freeze, read_snapshot
@@ -175,7 +176,11 @@ def test_a_later_field_of_the_state_is_written_only_when_it_differs_from_its_def
     for count in (0, 7):
         state.key_count = count
         names = [unpack(data)[0] for data in blocks(freeze(state))]
-        assert ("key_count" in names) == ("key_count" in {row[0] for row in views.digest_rows(state)}) == (count == 7)
+        assert (
+            ("key_count" in names)
+            == ("key_count" in {row[0] for row in state_digest.digest_rows(state)})
+            == (count == 7)
+        )
         assert read_snapshot(blocks(freeze(state))) == state
     views._late_tables.cache_clear()
     snapshot._always_written.cache_clear()

@@ -26,8 +26,9 @@ from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL, substitute
 from peercron.core.placement.shard_actions import at_barrier, does_work_of_slot, members_of
 from peercron.core.queries import retries
 from peercron.core.queries.capacity import count_as_started, release
-from peercron.core.queries.packed_runs import find_run, is_of, pack_run
+from peercron.core.queries.packed_runs import is_of, pack_run
 from peercron.core.queries.retries import due_ms
+from peercron.core.queries.runs import find_run
 from peercron.core.quick_replace import replace
 from peercron.core.reasons import coded, free_text, shortened, stored
 

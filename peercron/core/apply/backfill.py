@@ -15,7 +15,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
-from peercron.core.queries.packed_runs import entries_of
+from peercron.core.queries.runs import entries_of
 
 
 def backfill(state: ClusterState, command: Backfill) -> Verdict:

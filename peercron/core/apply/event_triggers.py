@@ -18,7 +18,7 @@ from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.names import is_valid_name
 from peercron.core.queries.jobs_by_topic import event_topic, queue_topic
-from peercron.core.queries.packed_runs import find_entry
+from peercron.core.queries.runs import find_entry
 from peercron.core.reasons import coded
 
 

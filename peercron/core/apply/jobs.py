@@ -26,7 +26,7 @@ from peercron.core.model.flows import ALONE
 from peercron.core.model.jobs import Cursor, Definition, Job
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import AtTrigger, Trigger
-from peercron.core.queries.packed_runs import find_entry, find_run
+from peercron.core.queries.runs import find_entry, find_run
 from peercron.core.reasons import coded
 from peercron.core.validation.jobs import flaw
 

@@ -15,7 +15,7 @@ from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.missing_job_classes import class_missing_everywhere
 from peercron.core.queries.capacity import ROOM_LEVEL, awaited_members
 from peercron.core.queries.locks import blocks_free_lock, must_join_lock_queue
-from peercron.core.queries.packed_runs import find_run
+from peercron.core.queries.runs import find_run
 from peercron.core.reasons import shortened
 
 

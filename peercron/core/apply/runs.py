@@ -46,9 +46,9 @@ from peercron.core.placement.modes.parallel import shard_reason
 from peercron.core.placement.shard_actions import GIVEN_UP, due_actions, live_shards
 from peercron.core.queries.capacity import has_room_for, node_full, room_on
 from peercron.core.queries.misfire_and_overlap import Admission, admission
-from peercron.core.queries.packed_runs import find_run
 from peercron.core.queries.queue_item_runs import waits_in_queue
 from peercron.core.queries.retries import jittered_start_ms
+from peercron.core.queries.runs import find_run
 from peercron.core.quick_replace import replace
 from peercron.core.reasons import coded, stored, words
 

@@ -19,7 +19,7 @@ from peercron.core.model.runs import LIVE_RUN_STATES, NO_RUN_STATES, Attempt, At
 from peercron.core.model.slice_mode import Share, SliceEntry, Slices, is_leaderless
 from peercron.core.placement.modes.slice_mode import ITS_SLICE
 from peercron.core.queries.job_nodes import slice_nodes
-from peercron.core.queries.packed_runs import find_entry
+from peercron.core.queries.runs import find_entry
 from peercron.core.reasons import stored
 from peercron.core.schedule.slice_mode import rearranged
 

@@ -10,7 +10,7 @@ from peercron.core.doctor.finding import Finding, warning
 from peercron.core.model.alerts import Problem, ProblemKind
 from peercron.core.model.jobs import Job
 from peercron.core.names import short_name
-from peercron.core.queries.packed_runs import find_run
+from peercron.core.queries.runs import find_run
 from peercron.core.reasons import words
 from peercron.units import counted, span
 

@@ -18,7 +18,8 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.names import short_name
 from peercron.core.placement.eligibility import definition_for_placement, eligible, exclusion, is_candidate
 from peercron.core.queries.health_checks import health_problem
-from peercron.core.queries.packed_runs import has_outcome, packed_since, unpack_entry
+from peercron.core.queries.packed_runs import has_outcome, unpack_entry
+from peercron.core.queries.runs import packed_since
 from peercron.core.reasons import first_code, words
 from peercron.core.views.capacity_shortages import ADVICE, due_ms, full_members, shortages
 from peercron.core.views.json_rows import instant

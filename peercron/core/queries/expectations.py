@@ -10,8 +10,9 @@ from peercron.core.model.flows import Flow
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.packed_flows import flows_of, start_of_flow
-from peercron.core.queries.packed_runs import attempts_of, has_outcome, last_ended_run, packed_since
+from peercron.core.queries.packed_runs import has_outcome
 from peercron.core.queries.retries import due_ms
+from peercron.core.queries.runs import attempts_of, last_ended_run, packed_since
 from peercron.core.reasons import coded
 
 

@@ -8,7 +8,8 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import LedgerEntry, Run, RunState
 from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.packed_runs import attempts_of, id_of_packed, packed_since, unpack_entry, unpack_run
+from peercron.core.queries.packed_runs import id_of_packed, unpack_entry, unpack_run
+from peercron.core.queries.runs import attempts_of, packed_since
 
 #: The last line of a run's output is cut to this length.
 LAST_LINE_LENGTH_MAX: Final = 200

@@ -12,7 +12,7 @@ from peercron.core.model.flows import Flow, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.jobs_of_flow import first_job
-from peercron.core.queries.packed_runs import attempts_of, find_run
+from peercron.core.queries.runs import attempts_of, find_run
 
 
 class KnownFlow(NamedTuple):

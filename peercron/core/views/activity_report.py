@@ -19,7 +19,7 @@ from peercron.core.model.triggers import TIMED
 from peercron.core.names import short_name
 from peercron.core.placement.eligibility import definition_for_placement, eligible
 from peercron.core.queries.packed_flows import find_flow, start_of_run
-from peercron.core.queries.packed_runs import find_entry, find_run
+from peercron.core.queries.runs import find_entry, find_run
 from peercron.core.reasons import words
 from peercron.core.views.capacity_shortages import due_ms
 from peercron.core.views.json_rows import instant

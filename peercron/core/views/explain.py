@@ -30,8 +30,8 @@ from peercron.core.placement.shard_actions import live_shards
 from peercron.core.queries.capacity import pool_use
 from peercron.core.queries.jobs_of_flow import awaited, steps_behind
 from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.packed_runs import last_entry
 from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.runs import last_entry
 from peercron.core.reasons import words
 from peercron.core.reconciler.slice_mode import guard_band_conflict
 from peercron.core.schedule.slots import ScheduleError, next_slot

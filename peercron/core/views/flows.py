@@ -18,7 +18,7 @@ from peercron.core.queries.jobs_of_flow import awaited, steps_behind
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import KnownFlow, start_of_flow, start_of_run
-from peercron.core.queries.packed_runs import attempts_of, find_entry, find_run
+from peercron.core.queries.runs import attempts_of, find_entry, find_run
 from peercron.core.reasons import code_of, words
 from peercron.core.views.json_rows import instant
 

@@ -35,7 +35,8 @@ from peercron.core.model.members import Member, MemberInfo
 from peercron.core.model.runs import NO_RUN_STATES, Attempt, AttemptState, LedgerEntry, Run
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.packed_runs import runs_of, unpack_entry
+from peercron.core.queries.packed_runs import unpack_entry
+from peercron.core.queries.runs import runs_of
 from peercron.core.reasons import words
 from peercron.core.reconciler.attempts import (
     CancelUnstarted,

@@ -22,7 +22,7 @@ from aiohttp import web
 from peercron.clock import Clock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
-from peercron.core.queries.packed_runs import find_run
+from peercron.core.queries.runs import find_run
 from peercron.execution.output_copies import archive_path, write_whole
 from peercron.execution.output_search import attempt_of
 from peercron.http.background.output_mailer import OutputMailer

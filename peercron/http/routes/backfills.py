@@ -12,7 +12,7 @@ from peercron.core.commands import Backfill
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, QUEUED_SLOTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.packed_runs import find_run
+from peercron.core.queries.runs import find_run
 from peercron.core.schedule.slots import slots_between
 from peercron.core.views import json_rows
 from peercron.errors import ConfigError, Problem

@@ -17,7 +17,8 @@ from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, Task
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.packed_runs import duration_of_last_run, unpack_entry
+from peercron.core.queries.packed_runs import unpack_entry
+from peercron.core.queries.runs import duration_of_last_run
 from peercron.core.reasons import words
 from peercron.core.schedule.slots import next_slot
 from peercron.core.views.json_rows import instant, pause_view

@@ -19,7 +19,7 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import CronTrigger
 from peercron.core.queries.job_nodes import owner
-from peercron.core.queries.packed_runs import entries_of, last_entry, runs_of
+from peercron.core.queries.runs import entries_of, last_entry, runs_of
 from peercron.core.reasons import words
 from peercron.core.reconciler.slice_mode import guard_band_conflict
 from peercron.core.schedule.calendars import left_out

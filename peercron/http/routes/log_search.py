@@ -16,7 +16,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.packed_runs import find_entry, find_run
+from peercron.core.queries.runs import find_entry, find_run
 from peercron.core.views.json_rows import instant
 from peercron.execution.output_search import Match, find_text
 from peercron.http.errors import BadRequest

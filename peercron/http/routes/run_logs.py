@@ -19,7 +19,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Attempt, AttemptState, Run
-from peercron.core.queries.packed_runs import find_run
+from peercron.core.queries.runs import find_run
 from peercron.core.views.history import run_of_row
 from peercron.errors import Refused, RunNotFound
 from peercron.execution.output import split_tail

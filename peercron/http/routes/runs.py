@@ -17,7 +17,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import CancelRun, Checkpoint, RunJob
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.tokens import Scope
-from peercron.core.queries import packed_runs
+from peercron.core.queries import runs as run_queries
 from peercron.core.queries.incoming_payloads import payload_of
 from peercron.core.views import json_rows
 from peercron.core.views.history import run_of_row
@@ -40,7 +40,7 @@ from peercron.http.response import blocking_response, json_response, list_cooper
 from peercron.http.routes.run_logs import LOG_PARAMETERS, run_log
 
 #: A run, and its place in the list of all runs. In a list of one job's runs, the place is None.
-Listed = tuple[packed_runs.Place | None, Run]
+Listed = tuple[run_queries.Place | None, Run]
 _PLACE = re.compile(r"(-1|[0-9]{1,15})~([0-9]{1,15})~(.{1,99})")
 
 
@@ -64,7 +64,7 @@ async def list_runs(request: web.Request) -> web.Response:
 
     async def view() -> dict[str, Any]:
         state = node.state
-        runs: Iterator[Listed] = packed_runs.placed_runs(state, after)
+        runs: Iterator[Listed] = run_queries.placed_runs(state, after)
         if job_name is not None:
             runs = ((None, run) for run in _runs_of(state, with_namespace(job_name)))
         found = [row for row in await list_cooperatively(_choose(runs, run_state, limit + 1)) if row is not None]
@@ -75,7 +75,7 @@ async def list_runs(request: web.Request) -> web.Response:
     return await blocking_response(request, view)
 
 
-def _read_place(request: web.Request) -> packed_runs.Place | None:
+def _read_place(request: web.Request) -> run_queries.Place | None:
     """Return the place after which the page begins. None: it is the first page."""
     text = request.query.get("after")
     if text is None:
@@ -83,14 +83,14 @@ def _read_place(request: web.Request) -> packed_runs.Place | None:
     found = _PLACE.fullmatch(text)
     if found is None:
         raise BadRequest("query.after", f"{text!r:.80}: must be the `next` of the previous page")
-    return packed_runs.Place(int(found[1]), int(found[2]), found[3])
+    return run_queries.Place(int(found[1]), int(found[2]), found[3])
 
 
 def _runs_of(state: ClusterState, key: str) -> list[Run]:
     """Return the runs of the job with this key, and of deleted jobs that had the same key."""
     deleted = [uid for uid, deleted_key in reversed(state.deleted_jobs.items()) if deleted_key == key]
     uids = [state.job_uids[key], *deleted] if key in state.job_uids else deleted
-    return [run for uid in uids for run in packed_runs.runs_of(state, uid)]
+    return [run for uid in uids for run in run_queries.runs_of(state, uid)]
 
 
 def _choose(runs: Iterator[Listed], run_state: str | None, limit: int) -> Iterator[Listed | None]:
@@ -129,7 +129,7 @@ def _find_run_view(state: ClusterState, run_id: str) -> dict[str, Any]:
 async def read_payload(request: web.Request) -> web.Response:
     """Read the body of the webhook call that started a run."""
     state, run_id = await fresh_state(request), request.match_info["id"]
-    run = packed_runs.find_run(state, run_id)
+    run = run_queries.find_run(state, run_id)
     if run is None:
         raise RunNotFound(run_id)
     payload = payload_of(state, run)

@@ -39,8 +39,8 @@ from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger, QueueTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries import queue_item_runs as queue_rules
-from peercron.core.queries.packed_runs import entries_of, find_entry
 from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.runs import entries_of, find_entry
 from peercron.core.reasons import words
 from peercron.core.views.explain import explain
 from peercron.core.views.json_rows import find_run_view

@@ -16,6 +16,7 @@ from peercron.core.commands import DeleteJob, RunJob
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState, Shard
 from peercron.core.queries import packed_runs
+from peercron.core.queries import runs as run_queries
 from tests.core.builders import NOW, cluster, done, finished, put, run_row, started
 from tests.wire.random_rows import values
 
@@ -83,7 +84,7 @@ def test_a_packed_entry_is_unpacked_unchanged(name: tuple[str, int, bool], entry
     assert packed_runs.is_of(run_id, packed)
     assert [outcome for outcome in RunState if packed_runs.has_outcome(packed, outcome)] == [entry.outcome]
     state = ClusterState(ledger={"a1": (packed,)})
-    since = [packed_runs.packed_since(state, "a1", entry.decided_ms + later) for later in (-1, 0, 1)]
+    since = [run_queries.packed_since(state, "a1", entry.decided_ms + later) for later in (-1, 0, 1)]
     assert since == [(packed,), (packed,), ()]
 
 
@@ -100,12 +101,12 @@ def test_the_duration_of_the_last_run_begins_with_its_first_start() -> None:
     state = cluster("a")
     put(state)
     (uid,) = state.jobs
-    assert packed_runs.duration_of_last_run(state, uid) is None
+    assert run_queries.duration_of_last_run(state, uid) is None
     done(state, RunJob("default/job"))
     (live,) = state.runs.values()
     done(state, started(live))
     done(state, finished(live), NOW + 1_500)
-    assert packed_runs.duration_of_last_run(state, uid) == 1_500
+    assert run_queries.duration_of_last_run(state, uid) == 1_500
 
 
 @pytest.mark.parametrize(
@@ -117,14 +118,14 @@ def test_a_run_is_found_only_by_its_full_id(like: str) -> None:
     for _ in range(3):
         done(state, RunJob("default/job"))
         done(state, finished(next(iter(state.runs.values()))))
-    wanted = next(packed_runs.runs_of(state, next(iter(state.jobs)))).id
-    found, entry = packed_runs.find_run(state, like.format(wanted)), packed_runs.find_entry(state, like.format(wanted))
+    wanted = next(run_queries.runs_of(state, next(iter(state.jobs)))).id
+    found, entry = run_queries.find_run(state, like.format(wanted)), run_queries.find_entry(state, like.format(wanted))
     assert (found.id if found else None) == (wanted if like == "{}" else None)
     assert (entry.run_id if entry else None) == (wanted if like == "{}" else None)
 
 
 def listed(state: ClusterState) -> list[str]:
-    return [row.id for row in packed_runs.recent_runs(state)]
+    return [row.id for row in run_queries.recent_runs(state)]
 
 
 def test_runs_over_all_jobs_are_listed_newest_first(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -151,7 +152,7 @@ def test_dropped_runs_are_not_listed(monkeypatch: pytest.MonkeyPatch) -> None:
         done(state, RunJob(f"default/{name}"))
         done(state, finished(next(iter(state.runs.values()))))
     done(state, DeleteJob("default/a"))
-    assert [row.job_key for row in packed_runs.recent_runs(state)] == ["default/b"]
+    assert [row.job_key for row in run_queries.recent_runs(state)] == ["default/b"]
 
 
 def test_pages_of_runs_follow_one_another_while_runs_come_and_go(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -160,16 +161,16 @@ def test_pages_of_runs_follow_one_another_while_runs_come_and_go(monkeypatch: py
     state = cluster("a")
     put(state, overlap=Overlap.ALLOW)
     ids = [str(done(state, RunJob("default/job"), NOW + n).value) for n in range(8)]
-    assert [run.id for run in packed_runs.recent_runs(state)] == ids[::-1]
+    assert [run.id for run in run_queries.recent_runs(state)] == ids[::-1]
     for border in range(8):
-        places = [place for place, _ in packed_runs.placed_runs(state)]
-        assert [run.id for _, run in packed_runs.placed_runs(state, places[border])] == ids[::-1][border + 1 :]
+        places = [place for place, _ in run_queries.placed_runs(state)]
+        assert [run.id for _, run in run_queries.placed_runs(state, places[border])] == ids[::-1][border + 1 :]
     newest, oldest_recent, older = places[0], places[3], places[5]
     done(state, finished(state.runs[older.run_id]))
     ids.remove(older.run_id)
     ids += [str(done(state, RunJob("default/job"), NOW + 10 + n).value) for n in range(6)]
     for place, count in ((newest, 6), (oldest_recent, 3), (older, 2)):
-        assert [run.id for _, run in packed_runs.placed_runs(state, place)] == ids[:count][::-1]
+        assert [run.id for _, run in run_queries.placed_runs(state, place)] == ids[:count][::-1]
 
 
 def test_pages_of_runs_that_were_created_at_one_instant_are_complete(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -179,9 +180,9 @@ def test_pages_of_runs_that_were_created_at_one_instant_are_complete(monkeypatch
     put(state, overlap=Overlap.ALLOW)
     for _ in range(8):
         done(state, RunJob("default/job"))
-    places = [place for place, _ in packed_runs.placed_runs(state)]
+    places = [place for place, _ in run_queries.placed_runs(state)]
     for n, border in enumerate(places, 1):
-        assert [place for place, _ in packed_runs.placed_runs(state, border)] == places[n:]
+        assert [place for place, _ in run_queries.placed_runs(state, border)] == places[n:]
 
 
 def test_the_ended_shards_of_a_run_are_found_as_runs() -> None:
@@ -193,22 +194,22 @@ def test_the_ended_shards_of_a_run_are_found_as_runs() -> None:
     )
     parent = Run("1/5", "1", KEY, 5, False, RunState.LOST, NOW, finished_ms=NOW + 9, shards=2, ended=shards)
     state = ClusterState(deleted_jobs={"1": KEY}, ended_runs={"1": (packed_runs.pack_run(parent),)})
-    assert packed_runs.find_run(state, "1/5") == parent
-    assert packed_runs.find_run(state, "1/5#1") == Run(
+    assert run_queries.find_run(state, "1/5") == parent
+    assert run_queries.find_run(state, "1/5#1") == Run(
         *("1/5#1", "1", KEY, 5, False, RunState.LOST, NOW, (lost,), NOW + 9, "gone"),
         parent="1/5",
         shard=1,
         member="id-b",
         shards=2,
     )
-    assert [packed_runs.find_run(state, run_id) for run_id in ("1/5#2", "1/6#0", "1/5#")] == [None, None, None]
-    assert packed_runs.duration_of_last_run(state, "1") == 8
+    assert [run_queries.find_run(state, run_id) for run_id in ("1/5#2", "1/6#0", "1/5#")] == [None, None, None]
+    assert run_queries.duration_of_last_run(state, "1") == 8
 
 
 def test_a_run_that_never_started_has_no_duration() -> None:
     skipped = Run("1/5", "1", KEY, 5, False, RunState.CANCELLED, NOW, finished_ms=NOW + 9)
     state = ClusterState(deleted_jobs={"1": KEY}, ended_runs={"1": (packed_runs.pack_run(skipped),)})
-    assert packed_runs.duration_of_last_run(state, "1") is None
+    assert run_queries.duration_of_last_run(state, "1") is None
 
 
 def test_release_0_2_0_can_read_the_shards_of_a_packed_run() -> None:

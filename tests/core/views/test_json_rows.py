@@ -18,16 +18,14 @@ from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.views.json_rows import (
     chosen_jobs,
-    digest,
-    digest_rows,
     find_run_view,
     instant,
     job_view,
     ledger_view,
     member_view,
-    plain,
     run_view,
 )
+from peercron.core.views.state_digest import digest, digest_rows, plain
 from tests.core.builders import (
     NOW,
     SECOND,

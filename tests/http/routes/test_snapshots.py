@@ -18,7 +18,7 @@ from peercron.core.commands import AdoptSnapshot, BeginRestore, Command, EndRuns
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
-from peercron.core.views.json_rows import digest
+from peercron.core.views.state_digest import digest
 from peercron.errors import NoLeader, OutcomeUnknown, PeercronError, Refused
 from peercron.http import snapshot_restore
 from peercron.http.routes import snapshots

@@ -12,7 +12,7 @@ from typing import Any
 from peercron.config.settings import Timers
 from peercron.consensus.step_output import Output
 from peercron.core.cluster_state import ClusterState
-from peercron.core.views.json_rows import digest
+from peercron.core.views.state_digest import digest
 from peercron.node import Node
 from peercron.state_machine import StateMachine
 from tests.sim.nodes.event_loop import SimulationTime

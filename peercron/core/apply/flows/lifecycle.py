@@ -15,7 +15,7 @@ from peercron.core.model.policies import SIDE_BY_SIDE, Overlap
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot, pack_flow
-from peercron.core.queries.packed_runs import find_run
+from peercron.core.queries.runs import find_run
 from peercron.core.quick_replace import replace
 from peercron.core.reasons import stored
 
