@@ -125,7 +125,7 @@ class Acceptor:
                 copy.send(self._plain_response)
 
     async def _handshake(self, accepted: socket.socket, origin: str) -> bool:
-        """Open a connection. Returns whether the client sent an HTTP request instead of a TLS handshake."""
+        """Set up an accepted connection. Returns True if its TLS handshake failed because the client sent HTTP."""
         tls = self._tls()
         try:
             with tls_errors():

@@ -35,9 +35,9 @@ BEHIND_MAX: Final = 16
 BEHIND_FACTOR: Final = 4
 #: If no follower has requested a part of a snapshot for this long, the leader no longer counts as sending one.
 INSTALL_S: Final = 10.0
-#: If a leader has followers, its journal limit is higher by one half (1 / LEADER_SHARE). So it writes its snapshot
-#: later than the followers, which helps if the members share a disk.
-LEADER_SHARE: Final = 2
+#: The journal limit of a leader with followers is multiplied by this factor. So the leader writes its snapshot later
+#: than the followers, which helps if the members share a disk.
+LEADER_FACTOR: Final = 1.5
 #: While a snapshot is written, the event loop can do other work after each slice. A slice ends after SLICE_S or
 #: SLICE_BYTES.
 SLICE_S: Final = 0.002
@@ -89,7 +89,7 @@ class Snapshotter:
         if kernel.commit - kernel.applied > BEHIND_MAX or now_s - storage.snapshot_sent_s < INSTALL_S:
             bytes_max *= BEHIND_FACTOR
         if kernel.is_leader and kernel.followers:
-            bytes_max += bytes_max // LEADER_SHARE
+            bytes_max = int(bytes_max * LEADER_FACTOR)
         return storage.journal.bytes > bytes_max or storage.snapshot_wanted
 
     def begin(self) -> asyncio.Task[None]:

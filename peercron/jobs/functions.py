@@ -83,7 +83,7 @@ class CallableClass(type):
         return cls._function(*args, **kwargs)
 
     def _instance(cls) -> Job:
-        """Return an instance, as every other job class does when it is called."""
+        """Return an instance of this job class. Unlike `cls()`, this never calls the decorated function."""
         created: Job = super().__call__()
         return created
 

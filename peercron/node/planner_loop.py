@@ -51,8 +51,8 @@ class PlannerLoop:
         if self._planner is not None and self._generation == self._machine.generation:
             return
         if self._leading_since_ms is None or self._planner is not None:
-            # A new state while this node leads means that a snapshot was restored. Slots of this state that are already
-            # due are treated like slots that came due without a leader.
+            # This node has just begun to plan, or a restored snapshot has replaced the state. In both cases, the
+            # planner treats overdue slots as if they had come due without a leader.
             self._leading_since_ms = self._clock.now_ms()
         self._discard_planner()
         self._planner = Planner(

@@ -47,7 +47,7 @@ EXPECTED: dict[ModuleType, dict[str, Any]] = {
     raft: {"APPEND_BYTES_MAX": 512 * KIB, "WINDOW_BYTES_MAX": 4 * MIB},
     replica: {"NO_VOTE_STEP_S": 1.0},
     snapshot_store: {"GENERATIONS": 2, "READ_BYTES": MIB},
-    snapshotter: {"SNAPSHOT_JOURNAL_BYTES": 16 * MIB, "BEHIND_FACTOR": 4, "LEADER_SHARE": 2},
+    snapshotter: {"SNAPSHOT_JOURNAL_BYTES": 16 * MIB, "BEHIND_FACTOR": 4, "LEADER_FACTOR": 1.5},
     transport: {"DIAL_TIMEOUT_S": 1.0, "KEEP_ALIVE_S": 1.0},
 }
 

@@ -49,7 +49,7 @@ class FlowView(JsonObject):
     slot: milliseconds since 1970; all its runs have this slot
     timezone: time zone in the schedule of its first job; UTC if there is none
     state: skipped means that nothing failed, but a step did not run, for example because its job was paused
-    reason: the step that explains the state; empty: the flow has succeeded
+    reason: says which step has caused the state, and how; empty if the flow has succeeded
     params: values that it was started with; each step gets them
     started_at: start of its first run; null: that run has not started
     duration_ms: from its start to its end; null: it has not started, or has not ended

@@ -99,7 +99,7 @@ _JOB: Final[Mapping[str, Schema]] = {
     ),
     "losers": _described("in mode contend: what the other nodes do after one node has succeeded"),
     "count": _described("in mode parallel: run on this many nodes, instead of on all", _POSITIVE),
-    "order": _described("in mode parallel: the nodes run the job one after another, in this order"),
+    "order": _described("in mode parallel: only these nodes run the job, one after another, in this order"),
     "sync": _described("in mode parallel: all nodes wait for each other and start together"),
     "quorum": _described("in mode parallel: how many nodes must succeed"),
     "paused": _described("whether the job is paused; missing or null in a request: no change"),
