@@ -19,7 +19,7 @@ from peercron.consensus.replica import Replica
 from peercron.consensus.snapshotter import SNAPSHOT_JOURNAL_BYTES, Snapshotter
 from peercron.consensus.step_output import Output
 from peercron.counters import Counters
-from peercron.errors import DiskFull, NoLeader, PeercronError
+from peercron.errors import NoLeader, PeercronError
 
 log = logging.getLogger(__name__)
 
@@ -83,8 +83,6 @@ class Driver:
         self.transport: PeerTransport | None = None
         self.halt_reason: str | None = None
         self.halt_error: Exception | None = None
-        #: Set when the driver halts because the disk is full. The node can be restarted when the disk has room again.
-        self.disk_is_full = asyncio.Event()
         self.connected: set[str] = set()
         self.turns = 0
         self._loop = asyncio.get_running_loop()
@@ -277,8 +275,6 @@ class Driver:
         expected = isinstance(error, PeercronError)  # its message is enough: log no traceback
         self.halt_reason = str(error) if expected else f"{type(error).__name__}: {error}"
         self.halt_error = error
-        if isinstance(error, DiskFull):
-            self.disk_is_full.set()
         self._stop_timer()
         log.critical("consensus_halted", extra={"reason": self.halt_reason}, exc_info=None if expected else error)
         waiting: list[asyncio.Future[Any]] = [*self._reads.values(), *(future for _, future in self._applied_waiters)]

@@ -239,7 +239,6 @@ async def test_a_member_with_a_failed_disk_stops_and_acknowledges_nothing_more(
         await three.until(lambda: leader.listener.reason is not None)
     assert leader.listener.reason == "no room left in log: No space left on device (0 of 6 MiB free); make room there"
     assert isinstance(leader.driver.halt_error, DiskFull)
-    assert leader.driver.disk_is_full.is_set()
     assert [record.exc_info for record in caplog.records if record.message == "consensus_halted"] == [None]
     assert said[said.index("full") :] == ["full"]
     assert leader.machine.values == []
@@ -265,7 +264,7 @@ async def test_a_member_that_is_too_old_halts_and_takes_no_snapshot(
     assert old.listener.reason is not None
     cure = f"this node runs peercron {__version__}; upgrade it, and it continues where it stopped"
     assert old.listener.reason.endswith(f" is of an unknown kind; {cure}")
-    assert not old.driver.disk_is_full.is_set()
+    assert isinstance(old.driver.halt_error, TooOld)
     assert [record.exc_info for record in caplog.records if record.message == "consensus_halted"] == [None]
     with pytest.raises(NoLeader, match="is of an unknown kind"):
         old.driver.take_snapshot()
@@ -671,7 +670,6 @@ async def test_a_member_that_has_halted_does_nothing_more(clock: ManualClock, ca
     await member.run()
     reason = "OSError: [Errno 5] Input/output error"
     assert (member.driver.halt_reason, member.listener.reason, member.is_closed) == (reason, reason, True)
-    assert not member.driver.disk_is_full.is_set()
     for ended in (reading, applying):
         with pytest.raises(NoLeader, match="this node has stopped: OSError"):
             await ended
