@@ -14,7 +14,7 @@ from benchmarks.memory_growth import SimulatedCluster, grown
 from peercron.core import apply
 from peercron.core.apply import ledger, runs
 from peercron.core.planner import planner
-from peercron.core.queries import packed_runs
+from peercron.core.queries import runs as run_queries
 from tests.core.invariants import violations
 
 JOBS = 60
@@ -29,7 +29,7 @@ BOUNDS = {
 def _small_bounds(monkeypatch: pytest.MonkeyPatch) -> None:
     for name, (module, most) in BOUNDS.items():
         monkeypatch.setattr(module, name, most)
-    for module in (packed_runs, runs):
+    for module in (run_queries, runs):
         monkeypatch.setattr(module, "RECENT_RUNS_KEPT", 50)
 
 

@@ -20,7 +20,6 @@ from peercron.core.feature_level import SINCE, level_of
 from peercron.core.model.members import Role
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState
-from peercron.core.views import json_rows as views
 from peercron.core.views import state_digest
 from peercron.errors import TooOld
 from peercron.wire import snapshot
@@ -170,7 +169,7 @@ def test_a_later_field_of_the_state_is_written_only_when_it_differs_from_its_def
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setitem(SINCE, (ClusterState, "key_count"), 2)
-    views._late_tables.cache_clear()
+    state_digest._late_tables.cache_clear()
     snapshot._always_written.cache_clear()
     state = some_state(3, 50)
     for count in (0, 7):
@@ -182,7 +181,7 @@ def test_a_later_field_of_the_state_is_written_only_when_it_differs_from_its_def
             == (count == 7)
         )
         assert read_snapshot(blocks(freeze(state))) == state
-    views._late_tables.cache_clear()
+    state_digest._late_tables.cache_clear()
     snapshot._always_written.cache_clear()
 
 

@@ -129,7 +129,7 @@ def listed(state: ClusterState) -> list[str]:
 
 
 def test_runs_over_all_jobs_are_listed_newest_first(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (packed_runs, runs):
+    for module in (run_queries, runs):
         monkeypatch.setattr(module, "RECENT_RUNS_KEPT", 4)
     state, made = cluster("a"), list[str]()
     put(state, "long")
@@ -156,7 +156,7 @@ def test_dropped_runs_are_not_listed(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_pages_of_runs_follow_one_another_while_runs_come_and_go(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (packed_runs, runs):
+    for module in (run_queries, runs):
         monkeypatch.setattr(module, "RECENT_RUNS_KEPT", 4)
     state = cluster("a")
     put(state, overlap=Overlap.ALLOW)
@@ -174,7 +174,7 @@ def test_pages_of_runs_follow_one_another_while_runs_come_and_go(monkeypatch: py
 
 
 def test_pages_of_runs_that_were_created_at_one_instant_are_complete(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (packed_runs, runs):
+    for module in (run_queries, runs):
         monkeypatch.setattr(module, "RECENT_RUNS_KEPT", 4)
     state = cluster("a")
     put(state, overlap=Overlap.ALLOW)
