@@ -51,7 +51,9 @@ COMMANDS = {
     "recover": LazyCommand(
         "peercron.cli.recover:recover", "Start a new cluster from one node if the majority is lost."
     ),
-    "config": LazyCommand("peercron.cli.config:config", "Show the effective node settings and where each comes from."),
+    "config": LazyCommand(
+        "peercron.cli.show_config:config", "Show the effective node settings and where each comes from."
+    ),
     "completion": LazyCommand(
         "peercron.cli.completion:completion", "Print the completion script for bash, zsh or fish."
     ),

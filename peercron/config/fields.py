@@ -63,7 +63,7 @@ FIELDS = (
     Field("data_dir", "DIR", "Directory for the data of this node. Default: ./peercron-data/<name>.", Kind.PATH, None),
     Field(
         "join", "HOST:PORT,…",
-        "Join a running cluster through any of these members. Replaces --peers. Example: a:7400.",
+        "Join a running cluster through any of these members. Use it instead of --peers. Example: a:7400.",
         Kind.LIST, (),
     ),
     Field(

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, Protocol
 
 from peercron.clock import Clock
-from peercron.consensus.file_operations import PASSING
+from peercron.consensus.file_operations import TRANSIENT_ERRORS
 from peercron.consensus.messages import ELECTION_MESSAGES, ProtocolError
 from peercron.consensus.replica import Replica
 from peercron.consensus.snapshotter import SNAPSHOT_JOURNAL_BYTES, Snapshotter
@@ -244,7 +244,7 @@ class Driver:
             try:
                 self.take_snapshot()
             except Exception as error:  # noqa: BLE001 - the journal could not begin a segment
-                if isinstance(error, OSError) and error.errno in PASSING:
+                if isinstance(error, OSError) and error.errno in TRANSIENT_ERRORS:
                     self._snapshotter.postpone(error)
                 else:
                     self._halt(error)

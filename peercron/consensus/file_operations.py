@@ -22,16 +22,16 @@ SPARES: Final = 8
 NO_DESCRIPTOR: Final = frozenset({errno.EMFILE, errno.ENFILE})
 #: Errors that say nothing about the disk. If `publish` raises one of them, it has changed nothing, and can be called
 #: again.
-PASSING: Final = NO_DESCRIPTOR | {errno.ENOMEM, errno.EAGAIN}
+TRANSIENT_ERRORS: Final = NO_DESCRIPTOR | {errno.ENOMEM, errno.EAGAIN}
 
 T = TypeVar("T")
 
 
 class Disk(Protocol):
-    """Files by name in one folder.
+    """Reads and writes the files of one folder.
 
-    If the journal gets an OSError, the node stops, because its log may be incomplete. There is one exception: if the
-    journal cannot begin a new segment because of an error in PASSING, the node continues and tries again later.
+    An OSError in the journal stops the node, because its log may be incomplete. There is one exception: if one of the
+    TRANSIENT_ERRORS prevents a new segment, the node continues and tries again later.
     """
 
     def names(self) -> list[str]: ...

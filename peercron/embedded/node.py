@@ -22,7 +22,7 @@ from peercron.jobs import AnyJob, Job
 if TYPE_CHECKING:
     from peercron.embedded.address_claims import FileLock, Place, Places
     from peercron.embedded.in_process_jobs import InProcessCalls
-    from peercron.embedded.stand_in_nodes import StandIns
+    from peercron.embedded.unclaimed_voters import StandIns
 
 #: A node's HTTP port is higher than its port for other nodes by this number. `peercron node` has the same default.
 HTTP_OFFSET: Final = 1_000
@@ -197,7 +197,7 @@ class Node:
 
     async def _run(self) -> None:
         """Claim an address as soon as one is free, and run a node there. Also run voters that no other process runs."""
-        from peercron.embedded.stand_in_nodes import StandIns  # imported here because it works only on Linux
+        from peercron.embedded.unclaimed_voters import StandIns  # imported here because it works only on Linux
 
         try:
             places = await self._find_places()

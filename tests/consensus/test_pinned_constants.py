@@ -37,7 +37,7 @@ EXPECTED: dict[ModuleType, dict[str, Any]] = {
     file_operations: {
         "FREED_AT_ONCE": 4 * MIB,
         "FREE_PAUSE_S": 0.005,
-        "PASSING": {errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN},
+        "TRANSIENT_ERRORS": {errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN},
     },
     journal: {"TAIL_ENTRIES_MAX": 2_000, "TAIL_BYTES_MAX": MIB, "COPIED_AT_ONCE": MIB},
     journal_frames: {"FRAME_BYTES_MAX": 64 * MIB, "SEGMENT_FRAME_BYTES": MIB},

@@ -96,7 +96,7 @@ def simulate(
 
     Simulates the jobs in FILE (jobs.toml), or with --cluster the jobs of the cluster.
     """
-    from peercron.core.views import simulation
+    from peercron.core.views import schedule_simulator
 
     if (file is None) is not cluster:
         raise click.UsageError("give either a FILE with jobs or --cluster")
@@ -108,12 +108,14 @@ def simulate(
     from_ms = _start_ms(from_) if from_ else _now_ms()
     state = _state_of_cluster(options) if cluster else _state_of_file(file or "", nodes, calendars, from_ms)
     for node in without:
-        if not simulation.take_offline(state, node):
+        if not schedule_simulator.take_offline(state, node):
             known = ", ".join(member.info.name for member in state.members.values())
             advice = "" if cluster else "; name the nodes with --node NAME, or use those of the cluster with --cluster"
             raise ConfigError([Problem("--without", f"there is no node {node}, only {known}{advice}")])
     through_ms = from_ms + int(days * DAY_MS)
-    found = simulation.simulate(state, from_ms=from_ms, through_ms=through_ms, run_ms=max(1, int(lasting * 1_000)))
+    found = schedule_simulator.simulate(
+        state, from_ms=from_ms, through_ms=through_ms, run_ms=max(1, int(lasting * 1_000))
+    )
     happenings = list(islice(found, LINES_MAX + 1))
     _print_simulation(options, happenings[:LINES_MAX])
     if len(happenings) > LINES_MAX:
@@ -139,7 +141,7 @@ def _now_ms() -> int:
 
 def _state_of_file(file: str, nodes: tuple[str, ...], calendars: tuple[str, ...], now_ms: int) -> Any:
     """Return the state of a new cluster that has the jobs in this file."""
-    from peercron.core.views.simulation import simulated_cluster
+    from peercron.core.views.schedule_simulator import simulated_cluster
     from peercron.jobs_toml import open_jobs_file
     from peercron.jobspec import read_document
 

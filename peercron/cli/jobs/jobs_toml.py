@@ -41,7 +41,7 @@ def located_problems(file: JobsFile, options: Options) -> Iterator[None]:
     except ConfigError as error:
         if options.output in ("json", "jsonl"):
             raise
-        from peercron.jobs_toml_problems import located
+        from peercron.jobs_toml_problem_locations import located
 
         raise located(error, file) from None
 

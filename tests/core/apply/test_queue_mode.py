@@ -44,7 +44,7 @@ from peercron.core.queries.runs import entries_of, find_entry
 from peercron.core.reasons import words
 from peercron.core.views.explain import explain
 from peercron.core.views.json_rows import find_run_view
-from peercron.core.views.simulation import simulate, simulated_cluster
+from peercron.core.views.schedule_simulator import simulate, simulated_cluster
 from tests.core.builders import (
     NOW,
     SECOND,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from peercron.errors import ConfigError, Problem
 from peercron.jobs_toml import JobsFile, parse_jobs
-from peercron.jobs_toml_problems import located
+from peercron.jobs_toml_problem_locations import located
 
 
 def shown(text: str, *problems: Problem) -> list[str]:

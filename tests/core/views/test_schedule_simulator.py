@@ -14,7 +14,13 @@ from peercron.core.model.policies import Concurrency, Guarantee, Losers, Mode, O
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.slice_mode import Share, Slices
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger
-from peercron.core.views.simulation import SimulatedEvent, simulate, simulate_slices, simulated_cluster, take_offline
+from peercron.core.views.schedule_simulator import (
+    SimulatedEvent,
+    simulate,
+    simulate_slices,
+    simulated_cluster,
+    take_offline,
+)
 from tests.core.builders import HOUR, definition, done, finished, fired, only_run
 from tests.core.invariants import violations
 

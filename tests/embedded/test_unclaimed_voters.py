@@ -9,7 +9,7 @@ from typing import NoReturn
 import pytest
 
 from peercron.embedded.address_claims import Places
-from peercron.embedded.stand_in_nodes import CHECKS, StandIns
+from peercron.embedded.unclaimed_voters import CHECKS, StandIns
 from tests.polling import until
 
 VOTING = ["127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402"]
