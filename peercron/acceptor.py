@@ -1,7 +1,7 @@
 """Acceptor: accepts TCP connections, and limits the number of unfinished TLS handshakes.
 
-asyncio's own server has no such limit, and reports a connection only after its handshake. So strangers could use up the
-file descriptors of this process.
+asyncio's own server has no such limit, and reports a connection only after its handshake. With that server,
+unauthenticated clients could use up the file descriptors of this process.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ class Acceptor:
     Args:
         protocol: returns a new protocol object for a connection.
         tls: returns the TLS context for a new connection. None: no TLS.
-        admit: decides about each new connection before anything is read from it. False: the connection is closed.
-        failed: gets the client's IP address and the error if a TLS handshake fails.
+        admit: called for each new connection before anything is read. If it returns False, the connection is closed.
+        failed: called with the client's IP address and the error if a TLS handshake fails.
         plain_response: the answer to a client that sends an HTTP request without TLS although TLS is required.
     """
 
@@ -51,11 +51,11 @@ class Acceptor:
         self._plain_response = plain_response
         #: Listening socket -> the task that accepts its connections.
         self._accepting: dict[socket.socket, asyncio.Task[None]] = {}
-        #: Connections that are being opened, oldest first.
+        #: Handshake task -> its accepted socket, for the handshakes that have not finished. Oldest first.
         self._opening: dict[asyncio.Task[Any], socket.socket] = {}
 
     async def listen(self, host: str, port: int) -> None:
-        """Also accept connections at this address. Raises OSError if the address is not available."""
+        """Start listening at this address, in addition to earlier ones. Raises OSError if it is not available."""
         loop = asyncio.get_running_loop()
         server = await loop.create_server(asyncio.Protocol, host, port, reuse_address=True, start_serving=False)
         listening = [bound.dup() for bound in server.sockets]
@@ -114,7 +114,7 @@ class Acceptor:
         task.add_done_callback(self._opened)
 
     async def _open_tls(self, accepted: socket.socket, origin: str) -> None:
-        """Open a connection with TLS, or answer a request that came without TLS."""
+        """Do the TLS handshake on an accepted connection. If the client sent plain HTTP, send it `plain_response`."""
         try:
             copy = accepted.dup()  # for the answer: asyncio closes `accepted` if the handshake fails
         except OSError:

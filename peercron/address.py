@@ -89,12 +89,12 @@ def is_loopback(host: str) -> bool:
 
 
 def is_unspecified(host: str) -> bool:
-    """Return whether the host stands for all addresses of this machine."""
+    """Return whether the host is a wildcard address (0.0.0.0 or ::), which means all addresses of this machine."""
     return host in _UNSPECIFIED
 
 
 def is_local(host: str) -> bool:
-    """Return whether this machine has one of the host's addresses. May block in the resolver."""
+    """Return whether `host` resolves to an address of this machine. May block in the resolver."""
     import socket
 
     try:
@@ -112,7 +112,10 @@ def is_local(host: str) -> bool:
 
 
 def source_address(family: int, target: Any) -> str:
-    """Return the address from which this host sends to `target`. Empty: no route, or the target is this host."""
+    """Return the local IP address from which this host sends packets to the socket address `target`.
+
+    Returns "" if there is no route, or if the target is this host.
+    """
     import socket
 
     with socket.socket(family, socket.SOCK_DGRAM) as probe:
@@ -127,7 +130,7 @@ def source_address(family: int, target: Any) -> str:
 def address_towards(peer: str) -> str:
     """Return this host's own address on the route to a peer, with the peer's port. May block in the resolver.
 
-    Empty: the peer is on this host, DNS does not know the peer, or there is no route to it.
+    Returns "" if the peer is on this host, if its name does not resolve, or if there is no route to it.
     """
     import socket
 
@@ -144,8 +147,9 @@ def address_towards(peer: str) -> str:
 def own_address(name: str) -> str:
     """Return the address of this host, with the port of `name` (host:port). May block in the resolver.
 
-    DNS lists the nodes of a cluster under this name. If this host is not among them yet, return the address from which
-    it reaches them. Return an empty text if DNS lists no host, or this host has no route to them.
+    `name` is a DNS name that resolves to the nodes of a cluster. If one of its addresses belongs to this host, return
+    that address. Otherwise return the local address from which this host reaches the nodes. Return "" if the name does
+    not resolve, or if there is no route to the nodes.
     """
     import socket
 

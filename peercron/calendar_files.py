@@ -15,16 +15,16 @@ _LONG_WEEKDAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "satur
 #: 2026-01-05 00:00:00.
 _YEAR_FIRST = re.compile(r"(\d{4})([-/.])(\d{1,2})\2(\d{1,2})(?:[ T]00:00(?::00(?:\.0+)?)?Z?)?", re.ASCII)
 #: Day first, with dots between the numbers: 5.1.2026, or 5.1. for each year. Slashes are not accepted here, because
-#: 5/1/2026 is another day in other countries.
+#: 5/1/2026 means January 5 in some countries and May 1 in others.
 _DAY_FIRST = re.compile(r"(\d{1,2})\. ?(\d{1,2})\. ?(\d{4})?", re.ASCII)
 _RANGE = re.compile(r"\s*(?:\.\.|…|–)\s*")
 _SEPARATOR = re.compile(r"[;,\t]")
-#: A cell that was meant as a date, even if it is misspelled. Other cells with digits are names or counts: "2. Advent",
-#: "8".
+#: Matches a cell that looks like a date, even an invalid one. It does not match names or counts that contain digits,
+#: such as "2. Advent" or "8".
 _LIKE_A_DATE = re.compile(r"\d+[-/.][\d/.-]*|(?!\d{4}\Z)(?=.*\d{4})\d.*", re.ASCII)
 #: To count the days between two dates without a year, both are put into this year. It must have a February 29.
 _LEAP_YEAR = 2024
-#: Names of the column with the last day of a holiday.
+#: Words in a table header which show that a column holds the last day of a range.
 _LAST_DAY = re.compile(r"\b(?:end|to|until|till|last|bis|ende)\b", re.IGNORECASE)
 
 
@@ -99,8 +99,8 @@ def _describes(weekday: str, dates: list[str]) -> bool:
 def _first_and_last(first: str, last: str, header: str) -> list[str]:
     """Return the rules for all days from `first` to `last`, the two dates of a table row.
 
-    Raises ValueError if other days lie between the two dates, unless both dates have a year and `header` has a column
-    name such as "end".
+    Two equal or consecutive dates are always accepted. A longer range is accepted only if both dates have a year and
+    `header` has a column name such as "end". Otherwise raises ValueError, because two single days may be meant.
     """
     is_yearly = _is_yearly(first)
     begin, end = (date.fromisoformat(f"{_LEAP_YEAR}-{day}" if is_yearly else day) for day in (first, last))

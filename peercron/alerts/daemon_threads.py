@@ -21,8 +21,9 @@ _free = threading.BoundedSemaphore(THREADS_MAX)
 async def in_daemon_thread(
     function: Callable[Arguments, Result], *args: Arguments.args, **more: Arguments.kwargs
 ) -> Result:
-    """Call a function in a thread of its own. Raises OSError if THREADS_MAX earlier calls have not ended, or if the
-    system allows no further thread.
+    """Call a function in a new daemon thread, and return its result.
+
+    Raises OSError if THREADS_MAX earlier calls are still running, or if the system cannot start another thread.
     """
     if not _free.acquire(blocking=False):
         raise OSError(

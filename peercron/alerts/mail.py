@@ -31,15 +31,16 @@ class NotDelivered(Exception):
 
 
 class MailSettings(NamedTuple):
-    """`server`: host:port of the mail server. Empty: mail is sent with the sendmail program."""
+    """How a node sends mail. `server` is the host:port of a mail server, or "" to use the sendmail program."""
 
     server: str
     sender: str
 
 
 def invalid_address(addresses: str) -> str | None:
-    """Return the first invalid address in a comma-separated list, or the whole list if it has no address. None: all are
-    valid.
+    """Return the first invalid address in a comma-separated list, or None if all addresses are valid.
+
+    A list without any address is invalid too. In that case the whole text is returned.
 
     >>> invalid_address("ops@example.org, root,"), invalid_address("ops at example.org"), invalid_address(",")
     (None, 'ops at example.org', ',')
@@ -102,7 +103,7 @@ def _through_server(settings: MailSettings, addresses: Sequence[str], mail: byte
 
 @contextmanager
 def _connection(host: str, port: int) -> Iterator[smtplib.SMTP]:
-    """Connect to a mail server, and send QUIT at the end. Errors of QUIT come too late to matter."""
+    """Connect to a mail server, and send QUIT at the end. Errors of QUIT are ignored: the result is already known."""
     server = smtplib.SMTP(host, port, timeout=SERVER_S)
     try:
         yield server
@@ -113,7 +114,7 @@ def _connection(host: str, port: int) -> Iterator[smtplib.SMTP]:
 
 
 def _refusal(address: str, answer: tuple[int, bytes]) -> str:
-    """Return why the server refuses mail for an address. Empty: the server accepts it."""
+    """Return why the server refuses mail for an address, or "" if it accepts the address."""
     try:
         _check(answer)
     except NotDelivered as error:
@@ -130,7 +131,7 @@ def _check(answer: tuple[int, bytes]) -> str:
 
 
 def sendmail_program() -> str | None:
-    """Return the path of this host's sendmail program. None: the host has none."""
+    """Return the path of this host's sendmail program, or None if it is not installed."""
     return next(filter(None, map(shutil.which, SENDMAIL)), None)
 
 

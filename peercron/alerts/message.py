@@ -68,8 +68,8 @@ def message_of(
 ) -> Message:
     """Return the message with these notices, and with the daily digest if there is one.
 
-    Without a digest, the message id contains the time and the number of the last notice. The time prevents equal ids if
-    another cluster has the same name.
+    Without a digest, the message id contains the time and the number of the last notice. The time is included so that
+    two clusters with the same name do not produce the same id.
     """
     timezone = state.channels[channel].timezone
     notices = _worst_first(waiting.values())
@@ -93,8 +93,7 @@ def message_of(
 def _worst_first(notices: Iterable[Notice]) -> tuple[Notice, ...]:
     """Group the notices by their subject, such as a job or a node, and sort the groups by their last notice.
 
-    New problems of nodes, queues and the cluster come first. Then come new problems of jobs, reminders, and problems
-    that are over.
+    The order is: new problems of nodes, queues and the cluster; new problems of jobs; reminders; resolved problems.
     """
     subjects: dict[str, list[Notice]] = {}
     for notice in notices:
@@ -188,7 +187,7 @@ def _run_lines(state: ClusterState, run: Run, timezone: str) -> Iterator[str]:
     tries, final = run.tries, run.final_attempt
     if final is not None:
         code = f", exit code {final.exit_code}" if final.exit_code is not None else ""
-        # A run with shards can fail although its last attempt succeeded. Then `final` can be an earlier attempt.
+        # `final` is not always the last attempt: a run with shards can fail although its last attempt succeeded.
         which = "the last" if final is tries[-1] else "one of them"
         count = "1 attempt," if len(tries) == 1 else f"{len(tries)} attempts, {which}"
         yield f"{count} on {name_of(state, final.member)}{code}"
@@ -196,7 +195,7 @@ def _run_lines(state: ClusterState, run: Run, timezone: str) -> Iterator[str]:
 
 
 def _last_success_ms(state: ClusterState, problem: Problem) -> int:
-    """Return when a job last succeeded before it had this problem. 0: the ledger has no such success."""
+    """Return when a job last succeeded before this problem began, or 0 if the ledger has no such success."""
     uid = state.job_uids.get(problem.subject, "")
     successes = (packed for packed in reversed(state.ledger.get(uid, ())) if has_outcome(packed, RunState.SUCCEEDED))
     decided = (unpack_entry(uid, packed).decided_ms for packed in successes)

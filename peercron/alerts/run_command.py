@@ -16,9 +16,10 @@ PIECE_BYTES: Final = 64 * 1024
 
 
 def run_command(shell: str, text: str, title: str, kept_max: int, limit_s: float) -> tuple[int, bytes]:
-    """Run a shell command. Returns its exit code and the first bytes of its output. Raises TimeoutError.
+    """Run a shell command with `text` as its input. Returns its exit code and the first `kept_max` bytes of its output.
 
-    The command counts as ended when the shell has ended, even if a process in the background still writes output.
+    Returns when the shell exits, even if a background process still writes output. Raises TimeoutError if the shell
+    runs longer than `limit_s`.
     """
     clock = SystemClock()
     until_s, output = clock.monotonic() + limit_s, bytearray()
@@ -58,5 +59,5 @@ def run_command(shell: str, text: str, title: str, kept_max: int, limit_s: float
 
 
 def _environment() -> dict[str, str]:
-    """Return the environment of the node, without its settings, which may be secret."""
+    """Return the environment of the node, without the PEERCRON_ variables, which may contain secrets."""
     return {name: value for name, value in os.environ.items() if not name.startswith("PEERCRON_")}

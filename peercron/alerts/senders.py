@@ -21,7 +21,8 @@ from peercron.alerts.message import OVER, Message, plain, title_of
 from peercron.alerts.run_command import run_command
 from peercron.core.model.alerts import Channel, ChannelKind
 
-#: Time limit for sending a message, plus NOTICE_S for each notice in it. A channel's shell command gets only SEND_S.
+#: The time limit for sending a message is SEND_S, plus NOTICE_S for each notice in it. The shell command of a channel
+#: is killed after SEND_S, whatever the number of notices.
 SEND_S: Final = 20.0
 #: Additional time for each notice in a message, because PagerDuty gets each notice in a request of its own.
 NOTICE_S: Final = 0.5
@@ -30,19 +31,20 @@ NOTICE_S: Final = 0.5
 PAGERDUTY_NOTICES_MAX: Final = 100
 #: Replaces the secret of a channel in answers and errors.
 HIDDEN: Final = "(secret)"
-#: Parts of a secret that are hidden even if they appear alone. Shorter parts may be ordinary words and stay visible.
+#: Matches the parts of a secret that are hidden even where the rest of the secret does not appear. Parts with fewer
+#: than 8 characters stay visible, because they may be ordinary words.
 _SECRET_PARTS: Final = re.compile(r"[\w-]{8,}")
-#: Only the beginning of a file with a secret is read.
+#: At most this much is read from a file that contains a secret.
 SECRET_BYTES_MAX: Final = 16 * 1024
 #: If a service answers 429 (too many requests), the node waits and sends the request again. This is the maximum total
 #: duration of these pauses.
 PATIENCE_S: Final = 10.0
-#: Pause after an answer 429 whose `Retry-After` header is missing or not in seconds.
+#: Pause after a 429 response whose `Retry-After` header is missing or not in seconds.
 PAUSE_S: Final = 1.0
 #: At most this many characters of an answer are kept.
 ANSWER_CHARS_MAX: Final = 300
-#: Longest text in one request to a service. Slack cuts longer texts off. The limit of ntfy is in bytes, and a character
-#: can take 4 bytes.
+#: Longest text in one request to a service. Slack cuts longer texts off. NTFY_CHARS_MAX is low because ntfy
+#: counts bytes, and a character can take 4 bytes.
 SLACK_CHARS_MAX: Final = 30_000
 DISCORD_CHARS_MAX: Final = 2_000
 TEAMS_CHARS_MAX: Final = 20_000
@@ -64,7 +66,7 @@ class Outbox(NamedTuple):
 
 
 async def send(outbox: Outbox, channel: Channel, message: Message) -> str:
-    """Send a message to a channel. Returns the answer, without the channel's secret. Raises NotSent."""
+    """Send a message to a channel. Returns the receiver's answer with the secret hidden. Raises NotSent on failure."""
     limit_s = SEND_S + NOTICE_S * len(message.notices)
     try:
         async with asyncio.timeout(limit_s):
@@ -80,7 +82,7 @@ async def send(outbox: Outbox, channel: Channel, message: Message) -> str:
 async def _without_secret(channel: Channel, text: str) -> str:
     """Hide the secret of a channel in a text, and also long parts of the secret.
 
-    The secret is the URL or key in the channel's file. The host of the URL stays visible where it appears alone.
+    The secret is the URL or key in the channel's file. If the text has only the URL's host name, it stays visible.
     """
     if channel.file:
         with suppress(OSError, ValueError):
@@ -205,7 +207,7 @@ _SENDERS: Final[Mapping[ChannelKind, Callable[[Outbox, Channel, Message], Awaita
 
 
 async def _secret_target(channel: Channel) -> str:
-    """Return the URL of a channel, which may be in a file."""
+    """Return the URL of a channel: from the channel's file if it has one, otherwise from its target."""
     return await _read(channel.file) if channel.file else channel.target
 
 
@@ -238,7 +240,10 @@ async def _request(outbox: Outbox, url: str, body: bytes, headers: Mapping[str, 
 
 
 async def _try(outbox: Outbox, url: str, body: bytes, headers: Mapping[str, str]) -> tuple[str, float]:
-    """Send a request. Returns the answer, and the seconds after which the request must be sent again. 0: never."""
+    """Send a request once. Returns the answer, and the seconds to wait before a retry (0 if the request succeeded).
+
+    Only status 429 leads to a retry. Raises NotSent for every other status of 300 or above.
+    """
     async with outbox.session.post(url, data=body, headers=headers, allow_redirects=False) as response:
         text = (await response.content.read(ANSWER_CHARS_MAX)).decode(errors="replace").strip()
         answer = f"HTTP {response.status}" + (f": {text}" if text else "")

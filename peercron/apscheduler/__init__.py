@@ -3,5 +3,5 @@
     from peercron.apscheduler.schedulers.background import BackgroundScheduler
 
 Usually, each process that calls `start` runs a node. The cluster runs each slot of a job once, however many processes
-there are. The functions run in processes of their own. `peercron job logs NAME` shows what they printed.
+there are. Job functions run in separate processes. `peercron job logs NAME` shows what they printed.
 """

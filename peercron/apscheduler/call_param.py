@@ -1,4 +1,4 @@
-"""Describes a function call as text for the param of a job. Another process can then make the call."""
+"""Serializes a function call as JSON for a job parameter, so that another process can make the call."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def target_of(function: Callable[..., object]) -> str:
 
 
 def _keeping_keys(value: Any) -> Any:
-    """Turn dictionaries with keys other than text into lists of pairs, because JSON would convert the keys to text."""
+    """Encode dictionaries with non-string keys as lists of pairs, because JSON would convert the keys to strings."""
     if isinstance(value, list | tuple):
         return [_keeping_keys(each) for each in value]
     if not isinstance(value, dict):

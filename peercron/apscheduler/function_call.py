@@ -1,4 +1,4 @@
-"""The job class that calls a function of the application. Its param `call` says which, and with which arguments."""
+"""The job class that calls a function of the application. The param `call` names the function and its arguments."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from peercron.jobs.class_loader import import_user_module
 
 #: The param that tells the job which function to call, and with which arguments.
 PARAM: Final = "call"
-#: The params with the first and the last instant at which the function may be called. Missing: no limit.
+#: Names of the optional params that give the earliest and the latest slot in which the function is called.
 START, END = "start", "end"
-#: Keys of the JSON object that represents a value which JSON does not have, such as a datetime.
+#: A value without a JSON type, such as a datetime, is encoded as a JSON object with these two keys.
 TYPE, VALUE = "$type", "value"
 
 
@@ -25,7 +25,7 @@ class FunctionCall(Job):
     abstract = True  # not a job itself: each job of a scheduler uses this class, with a param `call` of its own
 
     def run(self, ctx: PlainRunContext) -> None:
-        """Import the function, and call it with its arguments. A coroutine runs to its end.
+        """Import the function, and call it with its arguments. If it returns a coroutine, run that to completion.
 
         Does nothing in a slot before `start_date` or after `end_date`.
         """
@@ -56,7 +56,7 @@ def _restore(found: dict[str, Any]) -> Any:
             return date.fromisoformat(value)
         case "timedelta":
             return timedelta(seconds=value)
-        case "dict":  # with keys that are not text
+        case "dict":  # a dictionary with non-string keys
             return {tuple(key) if isinstance(key, list) else key: each for key, each in value}
         case target:
             return _find(target)(**value)

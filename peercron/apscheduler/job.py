@@ -49,7 +49,7 @@ class Job:
         id: its name in the cluster.
         trigger: when it runs.
         given: the arguments of `add_job`.
-        definition: the job as keys of jobs.toml.
+        definition: the job as a dictionary with the keys of jobs.toml.
 
     Raises ConfigError if the definition is invalid, so that the caller of `add_job` gets the error.
     """
@@ -79,7 +79,7 @@ class Job:
 
     @property
     def next_run_time(self) -> datetime | None:
-        """When the job runs next, in the time zone of its trigger. None: it is paused, or has run for the last time."""
+        """When the job runs next, in the time zone of its trigger. None if the job is paused or will not run again."""
         if self.definition.get("paused"):
             return None
         start, end, now_ms = self.trigger.start, self.trigger.end, SystemClock().wall_ms()

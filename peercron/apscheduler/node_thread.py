@@ -33,14 +33,14 @@ KEPT: Final = timedelta(days=1)
 PAUSE_MAX: Final = timedelta(milliseconds=PAUSE_MS_MAX)
 #: Reason for the pause of a job that waits for its `start_date`.
 WAITS_FOR_START: Final = "its start_date has not come"
-#: The pause of a job ends this long before its `start_date`. A request gives the length of the pause, and the
-#: cluster counts it from the arrival of the request. So without this margin, the pause would end after `start_date`,
-#: and the job could miss its first slot. If a slot is due within the margin, its run does nothing.
+#: A job that waits for its `start_date` is paused until this long before that date. The margin is needed because the
+#: cluster measures a pause from the arrival of the request. Without it, the pause would end slightly after
+#: `start_date`, and the job could miss its first slot. A run that starts within the margin does not call the function.
 PAUSE_MARGIN: Final = timedelta(seconds=10)
 #: When no job has changed for this long, the scheduler deletes jobs that will not run again.
 CLEANUP_S: Final = 3_600.0
-#: Pause before a failed request is sent again. Threads that wait until the node can start, or until it has started,
-#: check this at the same interval.
+#: Pause before a failed request is sent again. Also the polling interval of threads that wait until the node can
+#: start or has started.
 RETRY_S: Final = 0.3
 #: After this time, `stop` returns even if changes are not sent yet or the node still runs.
 STOP_S: Final = 45.0
@@ -68,11 +68,11 @@ class NodeThread:
         self._changed = threading.Condition()
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="peercron-scheduler", daemon=True)
-        #: True: this process is the master of Gunicorn with --preload, and each worker starts a thread of its own.
+        #: True in the Gunicorn master (with --preload). There the thread is not started: each worker starts its own.
         self._is_for_workers = False
 
     def start(self) -> None:
-        """Start the thread that runs the node. The master of Gunicorn leaves that to its workers."""
+        """Start the thread that runs the node. In the Gunicorn master, defer this until a worker is forked."""
         self._is_for_workers = gunicorn_processes.is_master()
         if self._is_for_workers:
             os.register_at_fork(after_in_child=self._start_in_worker)
@@ -87,7 +87,7 @@ class NodeThread:
             self._thread.start()
 
     def send(self, job: str, definition: Definition | None) -> None:
-        """Put or delete a job as soon as the cluster has a leader. `None`: delete it."""
+        """Queue a change of a job, to be sent once the cluster has a leader. A `definition` of None deletes the job."""
         with self._changed:
             self._changes.pop(job, None)
             self._changes[job] = definition
@@ -96,7 +96,7 @@ class NodeThread:
     def stop(self, *, wait: bool = True) -> None:
         """Send the remaining changes, and stop the node.
 
-        Without `wait`, the node stops in the background. The program then ends only after the node.
+        Without `wait`, the node stops in the background. At exit, the program waits until the node has stopped.
         """
         with self._changed:
             self._stopping.set()
@@ -115,12 +115,12 @@ class NodeThread:
                 "no job runs here, because the node did not start; check the argument `node` of the scheduler"
             )
             return
-        if not node.enabled:  # for example in a test: no node will take the changes
+        if not node.enabled:  # the node is disabled, for example in a test, so the changes are not sent
             node.stop()
             return
         client = SyncClient(node.urls)
-        # At exit, Python calls `self.stop` before the node's own exit function. So the node still gets the last
-        # changes.
+        # At exit, Python calls `self.stop` before the exit handler that stops the node. So the node is still running
+        # when the last changes are sent.
         call_at_exit(self.stop)
         output = _OutputPrinter(node) if self._show_output else None
         try:
@@ -148,7 +148,7 @@ class NodeThread:
                 _pause_until_start(client, job, definition, client.jobs.put(job, definition))
         except TRANSIENT as error:
             with self._changed:
-                self._changes = {job: definition} | self._changes  # a newer change of this job replaces this one
+                self._changes = {job: definition} | self._changes  # retry it, unless the job has a newer change
             if self._stopping.is_set():
                 log.warning(
                     "the scheduler stopped and lost %s that no node had taken: %s",
@@ -162,7 +162,7 @@ class NodeThread:
         return True
 
     def _wait_for_change(self) -> bool:
-        """Wait for a change or the end of the scheduler. Returns False after CLEANUP_S without either."""
+        """Wait until a job changes or the scheduler stops. Returns False if neither happens within CLEANUP_S."""
         with self._changed:
             return self._changed.wait_for(lambda: bool(self._changes) or self._stopping.is_set(), CLEANUP_S)
 
@@ -212,8 +212,8 @@ class _OutputPrinter:
 def _pause_until_start(client: SyncClient, job: str, definition: Definition, row: JobView) -> None:
     """Pause a job until its `start_date`, so that no earlier slot starts a run. `row`: the job in the cluster.
 
-    If the job had another `start_date` before, the pause for that date is replaced or ended. Pauses by people stay as
-    they are.
+    If the job had another `start_date` before, the pause for that date is replaced or ended. A job that was paused for
+    any other reason stays paused.
     """
     if definition.get("paused") or (row["paused"] and row.get("pause_note") != WAITS_FOR_START):
         return

@@ -25,8 +25,8 @@ def pause() -> None:
 def resume() -> None:
     """End `peercron pause`.
 
-    Each job continues with its next slot. Slots that the pause has skipped are not run later. Jobs that `job pause`
-    has paused stay paused.
+    Each job continues with its next slot. Slots that were skipped during the pause are not run later. Jobs that were
+    paused with `job pause` stay paused.
     """
     options = options_of()
     options.post("/v1/cluster:resume")

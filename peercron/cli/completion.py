@@ -42,7 +42,7 @@ def named(*names: str, **more: Any) -> Callable[[Command], Command]:
 def complete_name(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Return the names that begin with `incomplete`, for the shell.
 
-    Empty if no node answers, or if the group of the command is not in LISTS.
+    The list is empty if no node answers, or if the group of the command is not in LISTS.
     """
     words = ctx.command_path.split()[1:]
     if not param.name or not words or words[0] not in LISTS:
@@ -52,7 +52,7 @@ def complete_name(ctx: click.Context, param: click.Parameter, incomplete: str) -
     options.timeout_s, options.stale = TIMEOUT_S, True
     try:
         rows = options.get(path)[key]
-    except Exception:  # noqa: BLE001 the shell would print any message into the command line
+    except Exception:  # noqa: BLE001 an error message would garble the line that the user is typing
         return []
     found = {_short_name(row, field) for row in rows}
     return sorted(name for name in found if name.startswith(incomplete))[:NAMES_MAX]

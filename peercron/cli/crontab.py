@@ -29,15 +29,15 @@ def crontab() -> None:
 #: Result of a line -> how it is printed. Other results are printed as they are.
 _RESULT_TEXTS = {"differs": "imported with differences", "cannot": "not imported", "never": "not imported"}
 
-#: `crontab check` prints this unless every job has background = "keep". The conversion sets this key for
-#: commands such as nohup, but it does not recognize every command that starts a daemon.
+#: `crontab check` prints this warning if any job lacks background = "keep". The conversion sets that key for commands
+#: such as nohup, but it does not recognize every command that starts a daemon.
 _BACKGROUND = (
     'processes that a command leaves in the background are killed when its run ends, unless background = "keep"'
 )
 
 
 def _file_options(command: Command) -> Command:
-    """Add the argument FILE, and options for facts that a crontab does not contain."""
+    """Add the argument FILE, and options for what a crontab does not say, such as its user, host and time zone."""
     for add in (
         click.argument("file", metavar="FILE"),
         click.option(

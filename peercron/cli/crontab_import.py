@@ -84,7 +84,10 @@ class Import:
         self._say_how_to_stop_cron(created)
 
     def _check_nodes(self, existing: Sequence[Row]) -> None:
-        """Refuse an import that names another node than the last import did. The crontab may belong to another host."""
+        """Raise ConfigError if this import and the previous one both use --node, but have no node in common.
+
+        The file may then be the crontab of another host.
+        """
         nodes = {node for job in self.crontab.report.jobs for node in job.get("nodes", ())}
         rows = [row for row in existing if row.get("owner") == self.owner and row.get("nodes")]
         others = {node for row in rows for node in row["nodes"]}
@@ -164,7 +167,7 @@ class Import:
 
 
 def _warn_of_background(jobs: Sequence[dict[str, Any]]) -> None:
-    """Name the jobs that lose `background = "keep"`. The warning goes to stderr, so every output format shows it."""
+    """Warn that these jobs are imported without `background = "keep"`. Uses stderr, so it shows in every format."""
     names = ", ".join(job["name"] for job in jobs if job.get("background") == "keep")
     if names:
         what = f'background = "keep" is left out of {names}: it needs peercron 0.3.0 or newer on all members'

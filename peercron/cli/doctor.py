@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 Row = Mapping[str, Any]
 
 PATH = "/v1/doctor"
-#: Time for the answer, in addition to --timeout. A node needs some seconds to check a hundred thousand jobs.
+#: Extra time to wait for the answer, on top of --timeout. A node needs several seconds to check 100,000 jobs.
 ANSWER_S = 30.0
 #: Timeout for connecting to a port.
 CONNECT_S = 2.0
-#: The list of members also contains nodes that have not joined yet or were removed. These are the states of such nodes.
+#: States of nodes that appear in the member list although they are not members: not joined yet, or removed.
 _NOT_MEMBERS = ("invited", "removed")
 SEVERITIES = ("critical", "warning", "note")
 _COLORS = {"critical": "red", "warning": "yellow"}
@@ -35,7 +35,8 @@ def doctor() -> int:
     """Find problems of the cluster, and say how to solve them. Exit codes: 0 fine, 5 degraded, 4 no node answers.
 
     One node checks the cluster, and every member checks itself. This command also connects to the ports of all members
-    from here. A note reports something that may be intended. Notes do not change the exit code.
+    from this host. A finding of severity "note" reports something that may be intended. Notes do not change the exit
+    code.
     """
     options = options_of()
     connection = options.connection()
@@ -82,7 +83,7 @@ def _count(findings: list[Row]) -> str:
 
 
 def _check_members(options: Options, members: list[Row], asked: str) -> Iterable[tuple[Row | None, list[Finding]]]:
-    """Check all members at once. Returns for each member its own report, and what this command found about it.
+    """Check all members at once. Returns a pair for each: the member's report, and this command's findings on it.
 
     The report is None if the member has not sent one. It is also None for `asked`, the node that has already reported.
     """
@@ -126,7 +127,7 @@ def _ask_member(options: Options, row: Row) -> tuple[Row | None, list[Finding]]:
 
 
 def _unreachable(row: Row, finding: Finding) -> Finding:
-    """Return one finding for a member whose two ports do not answer, instead of one for each port."""
+    """Return a single finding for a member whose peer port and HTTP port are both unreachable."""
     from peercron.core.doctor.finding import critical
 
     what = f"cannot connect from here to {row['address']} (peers) or {row['http']} (HTTP)"
@@ -134,7 +135,7 @@ def _unreachable(row: Row, finding: Finding) -> Finding:
 
 
 def _check_peer_port(row: Row) -> list[Finding]:
-    """Check that the port for the other members accepts connections."""
+    """Try to connect to the member's peer port. Returns a finding if that fails."""
     from peercron.address import split_address
     from peercron.core.doctor.finding import critical, note
 

@@ -23,8 +23,8 @@ UNKNOWN_OUTCOME = 7
 CHANGES = 10
 WAITED_TOO_LONG = 124
 INTERRUPTED = 130
-#: A command that waits for a run exits with the exit code of the run, but with 125 at most. Shells use higher codes for
-#: signals and their own errors.
+#: A command that waits for a run exits with the run's exit code, capped at this value. Shells use higher codes for
+#: signals and for their own errors.
 RUN_STATUS_MAX = 125
 
 #: Code of an error -> exit code. For a code that is not listed here, the exit code is FAILED.
@@ -67,7 +67,7 @@ class Conflict(Refused):
 
 @contextmanager
 def conflict_advice(advice: str) -> Iterator[None]:
-    """Add this advice to a conflict that the block raises. _ADVICE cannot cover conflicts: they have many causes."""
+    """Add this advice to a conflict that the block raises. Conflicts have too many causes for one entry in _ADVICE."""
     try:
         yield
     except Refused as error:

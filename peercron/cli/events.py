@@ -19,7 +19,8 @@ from peercron.units import counted
 PATH = "/v1/events"
 #: --follow prints this many past events before the new ones, unless --last or --from is given.
 LAST_DEFAULT = 10
-#: Keys of an event that are not printed among its details: they have a column of their own, or `reason` says the same.
+#: Event keys that are left out of the details. They have their own columns, except `reason_code`, which only repeats
+#: `reason`.
 _HIDDEN_KEYS = ("id", "at", "kind", "what", "name", "reason_code")
 
 
@@ -40,7 +41,7 @@ _HIDDEN_KEYS = ("id", "at", "kind", "what", "name", "reason_code")
     metavar="KIND",
     help="Only events of this kind, like job, run, member or audit (who changed what). Repeatable.",
 )
-@click.option("--name", default="", help="Only events of the job, the node, … with this name.")
+@click.option("--name", default="", help="Only events about the job, node or other object with this name.")
 @common()
 def events(following: bool, last: int | None, after: str | None, kinds: tuple[str, ...], name: str) -> None:
     """Show what has happened in the cluster.
@@ -64,7 +65,7 @@ def _past(options: Options, params: dict[str, str]) -> Iterator[dict[str, Any]]:
 
 
 def _follow(options: Options, params: dict[str, str], start: dict[str, str]) -> Iterator[dict[str, Any]]:
-    """Yield events without end. If the node no longer has the next events, say so on stderr and continue after them."""
+    """Yield events forever. If the node has already discarded some, warn on stderr and continue after the gap."""
     connection = options.connection()
     while True:
         try:

@@ -48,8 +48,9 @@ def _observers(row: Row) -> str:
 
 
 def summary_by_node(rows: list[Row], *, of_one_job: bool = False) -> dict[str, str]:
-    """Return for each node the checks that do not pass, or "healthy". With `of_one_job` the texts leave out the name of
-    the job.
+    """Return node -> a text that lists its checks that do not pass, or "healthy" if all pass.
+
+    With `of_one_job`, the texts leave out the name of the job.
 
     >>> row = {"job": "default/a", "check": "port", "node": "n1", "well": True, "reason": ""}
     >>> summary_by_node([row, row | {"check": "web", "well": False, "reason": "check web: refused"}])

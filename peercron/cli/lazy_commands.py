@@ -36,9 +36,8 @@ class LazyGroup(click.Group):
         command = getattr(import_module(module), attribute)
         assert isinstance(command, click.Command)
         for each in (command, *(command.commands.values() if isinstance(command, click.Group) else ())):
-            # Click creates the help option of a command only once, with the flags of the parent context. Some tests
-            # parse a command without a parent context. After that, its help option would lack -h. So set the flags
-            # here.
+            # Set the help flags on each command instead of relying on the parent context. Click creates a command's
+            # help option only once. If a test first parsed the command without a parent context, -h would be lost.
             each.context_settings.setdefault("help_option_names", HELP_FLAGS)
             if any(getattr(param, "hidden", False) for param in each.params):
                 each.epilog = _with_paragraph(each.epilog, GLOBAL_OPTIONS)

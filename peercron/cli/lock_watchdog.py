@@ -1,12 +1,12 @@
 """Ends the command that `peercron lock acquire` started, if `peercron lock acquire` itself was killed or hangs.
 
-This module is started as a script and imports nothing of peercron, so that it runs within milliseconds. `peercron lock
-acquire` writes lines to its standard input:
+This module is started as a script and imports nothing of peercron, so that it starts within milliseconds.
+`peercron lock acquire` writes these lines to the watchdog's standard input:
 
     command PID     the command has started
     deadline S      the command must be dead S seconds after the host booted (CLOCK_BOOTTIME)
-    until S         the same on CLOCK_MONOTONIC, which stops while the host is suspended. Only release 0.2.0 sends this:
-                    its `peercron lock acquire` may still run after an upgrade, and then starts this newer watchdog
+    until S         like `deadline`, but on CLOCK_MONOTONIC, which stops while the host is suspended. Only release 0.2.0
+                    sends this. Its `lock acquire` may still be running after an upgrade, and then starts this watchdog
     ending          the command has been sent SIGTERM
 
 When `peercron lock acquire` ends normally, it kills the watchdog first. So if the watchdog reads the end of the input,
@@ -26,7 +26,7 @@ import time
 
 #: After `peercron lock acquire` has died, the watchdog checks at this interval whether the user's command still runs.
 POLL_S = 0.05
-#: Longest sleep. It is short, because a sleep does not count the time in which the host is suspended.
+#: Longest sleep. A sleep does not count the time in which the host is suspended, so a long one could miss the deadline.
 WAIT_S_MAX = 1.0
 
 
@@ -98,7 +98,7 @@ class Watchdog:
             self._signal(signal.SIGTERM)
 
     def _signal(self, number: int) -> bool:
-        """Signal the command. Returns False if the command does not run, or runs as another user."""
+        """Signal the command. Returns False if the command is not running, or runs as another user."""
         try:
             if self._pid:
                 self._kill(self._pid, number)

@@ -27,7 +27,7 @@ def lock() -> None:
 @click.argument("namespace", required=False)
 @common()
 def list_locks(namespace: str | None) -> None:
-    """List the locks that are held or waited for. Without NAMESPACE: in all namespaces."""
+    """List the locks that are held or waited for. Without NAMESPACE, list those of all namespaces."""
     options = options_of()
     listed = pages(options, "/v1/locks", "locks", {"namespace": namespace} if namespace else {})
     columns = (

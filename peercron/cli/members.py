@@ -31,7 +31,7 @@ def _state(row: Row) -> str:
     return f"{state}, drained" if row.get("drained") else state
 
 
-#: `peercron status` uses these columns, too, and `peercron top` some of them.
+#: Columns of `member list`. `peercron status` also uses them, and `peercron top` uses some of them.
 COLUMNS = (
     Column("NODE", _value("name")),
     Column("ADDRESS", _value("address")),
@@ -119,7 +119,7 @@ def remove(name: str, yes: bool) -> None:
 @named("name", required=False)
 @common()
 def transfer(name: str | None) -> None:
-    """Transfer leadership to NAME. Without NAME: to another voter that has the whole log."""
+    """Transfer leadership to NAME. Without NAME, another voter with an up-to-date log is chosen."""
     options = options_of()
     answer = options.post("/v1/leader:transfer", {"to": name} if name else None)
     if not options.for_people:

@@ -27,10 +27,10 @@ Command = TypeVar("Command", bound=Callable[..., Any])
 class Options:
     """The global options of one call, from flags before and after the command's name and from the environment."""
 
-    #: The addresses of --addr. Empty: the node on this host.
+    #: The addresses from --addr. If there are none, the node on this host is used.
     given_addresses: tuple[str, ...] = ()
     token_file: str | None = None
-    #: A token that the command created itself. It replaces the user's token.
+    #: A token that the command created itself. If set, it is used instead of the user's token.
     token: str = field(default="", repr=False)
     cacert: str | None = None
     output: str = "table"
@@ -47,12 +47,12 @@ class Options:
 
     @property
     def for_people(self) -> bool:
-        """Whether the output is for people, who get messages besides the data."""
+        """Whether the output is for people, so that messages are printed in addition to the data."""
         return self.output in ("table", "wide") and not self.quiet
 
     @property
     def read_params(self) -> dict[str, str]:
-        """Query parameters of a read. With --stale, they allow old data."""
+        """Query parameters of a read. With --stale, they allow the node to answer with stale data."""
         return {"consistency": "stale"} if self.stale else {}
 
     def connection(self) -> Connection:
@@ -65,7 +65,8 @@ class Options:
         if self.token:
             return self.token
         if self.token_file is None:
-            # In a run, this token tells which attempt sends the request. When the attempt ends, its locks are released.
+            # Inside a run, PEERCRON_TOKEN identifies the attempt. Locks that are acquired with this token are released
+            # when the attempt ends.
             return os.environ.get("PEERCRON_TOKEN", "")
         try:
             with open(self.token_file, "rb") as file:
@@ -92,8 +93,8 @@ def options_of(ctx: click.Context | None = None) -> Options:
 
 def _store_as(field: str, convert: Callable[[Any], Any] = lambda value: value) -> Callable[..., Any]:
     def store(ctx: click.Context, param: click.Parameter, value: Any) -> None:
-        # A flag can stand before or after the command's name. If it is missing in one place, keep the value from the
-        # other.
+        # A flag can be given before or after the command's name, and this callback runs for both places. An absent
+        # flag must not overwrite the value from the other place.
         if value is None or value is False or value == 0:
             return
         try:
@@ -154,12 +155,12 @@ def confirm(question: str, *, yes: bool) -> None:
 def common(*, root: bool = False, without: tuple[str, ...] = ()) -> Callable[[Command], Command]:
     """Add the global options to a command.
 
-    Only the root command reads their environment variables. If the subcommands did so too, a variable would replace a
+    Only the root command reads their environment variables. If the subcommands did so too, a variable would override a
     flag that the user gave before the name of the subcommand. Only the help of the root command shows these options.
 
     Args:
         root: whether this is the root command.
-        without: options that the command uses for something else.
+        without: global options to leave out, because the command has its own option with the same name.
     """
 
     def option(field: str, *flags: str, variable: str | list[str] = "", **more: Any) -> Callable[[Command], Command]:

@@ -48,7 +48,7 @@ def print_pages(
 ) -> None:
     """Print rows that arrive page by page. Each page is printed as soon as it arrives.
 
-    JSON and YAML are an exception. They are one document, which is printed when it is complete.
+    JSON and YAML are an exception: all pages form one document, which is printed after the last page.
     """
     match options.output:
         case "json":
@@ -68,7 +68,7 @@ def print_pages(
 
 
 class _PagerInput(io.TextIOWrapper):
-    """The standard input of a pager. It counts as a terminal, so that tables get colors and fit the screen."""
+    """The standard input of a pager. It pretends to be a terminal, so that tables get colors and fit the screen."""
 
     def isatty(self) -> bool:
         return True
@@ -76,7 +76,7 @@ class _PagerInput(io.TextIOWrapper):
 
 @contextmanager
 def _pager() -> Iterator[None]:
-    """Send the output through a pager if it goes to a terminal. `less` ends by itself if all fits on the screen."""
+    """Send the output through a pager if it goes to a terminal. `less` exits at once if the output fits the screen."""
     command = shlex.split(os.environ.get("PAGER") or "less")
     if not sys.stdout.isatty() or not command or shutil.which(command[0]) is None:
         yield
@@ -108,8 +108,9 @@ def _print_lines(pages: Iterable[Iterable[str]]) -> None:
 
 
 def _name(row: Row, key: str) -> Any:
-    """Return what -o name prints for a row. A name outside the namespace "default" starts with its
-    namespace, so that other commands accept it.
+    """Return what -o name prints for a row.
+
+    Outside the namespace "default", a name is printed as namespace/name, so that other commands accept it.
     """
     namespace = row.get("namespace", "default")
     return row[key] if key != "name" or namespace == "default" else f"{namespace}/{row[key]}"
@@ -151,7 +152,7 @@ def print_table(titles: Sequence[str], rows: Sequence[Sequence[str]], options: O
 class TablePrinter:
     """Prints a table part by part, with the titles above the first part. Later parts can widen the columns.
 
-    On a terminal, long cells are cut so that each row fits on a line, if possible. With -o wide, all cells are whole.
+    On a terminal, long cells are cut so that each row fits on a line, if possible. With -o wide, no cell is cut.
     """
 
     def __init__(self, titles: Sequence[str], options: Options, whole: str = "") -> None:
@@ -230,7 +231,7 @@ _DIM = ("paused", "skipped", "cancelled", "unknown", "–")
 
 
 def style_of(text: str) -> str:
-    """Return the color for a text, chosen by how the text begins. Empty: no color."""
+    """Return the color for a text, chosen by how the text begins, or "" for no color."""
     for words, style in ((_GOOD, "green"), (_BAD, "red"), (_DIM, "dim")):
         if text.startswith(words):
             return style

@@ -40,7 +40,7 @@ UNDEFINED: Final[Any] = object()
 PEERS: Final = "127.0.0.1:7400"
 #: Prefix of the keys in a dictionary of settings.
 PREFIX: Final = "apscheduler."
-#: With fewer jobs than this, a scheduler does not search its list for jobs that have ended.
+#: A scheduler starts to drop ended jobs from its memory only when it has at least this many jobs.
 PRUNED_JOBS_MIN: Final = 1_000
 
 log = logging.getLogger("peercron.apscheduler")
@@ -51,7 +51,7 @@ class BaseScheduler:
 
     Args:
         gconfig: settings as a dictionary, with keys such as "apscheduler.timezone".
-        timezone: time zone of the triggers. Default: that of this host.
+        timezone: time zone of the triggers. Default: the time zone of this host.
         job_defaults: coalesce, max_instances and misfire_grace_time of jobs that do not set them.
         node: arguments of `peercron.Node`, such as {"peers": "a:7400,b:7400,c:7400"}. Default: a cluster on this host.
         show_output: when a run has ended, print the last 2 KiB of what its function printed.
@@ -252,7 +252,7 @@ class BaseScheduler:
         """Do nothing: the cluster keeps the jobs."""
 
     def add_listener(self, callback: Callable[..., object], mask: int = 0) -> None:
-        """Refuse the listener, because the runs are in other processes."""
+        """Raise NotImplementedError. Listeners are not supported, because jobs run in other processes."""
         raise NotImplementedError("listeners are not supported: read `peercron.SyncClient().events(kinds=['run'])`")
 
     def _trigger(self, trigger: str | BaseTrigger | None, arguments: Mapping[str, object]) -> BaseTrigger:
@@ -305,10 +305,10 @@ class BaseScheduler:
             self._thread.send(job.id, dict(job.definition))
 
     def _free_id(self, definition: Mapping[str, Any]) -> str:
-        """Return an id that all processes give to the same function, arguments and `run_date`.
+        """Return an unused id, derived from the function, its arguments and `run_date`, so all processes agree on it.
 
         Jobs with different arguments have different ids, so that they do not replace each other. The interval is not
-        part of the id: a new release of the application replaces the job when it changes the interval.
+        part of the id. So if a new release of the application changes the interval, it replaces the existing job.
         """
         text = definition["params"][PARAM]
         call = json.loads(text)
@@ -331,12 +331,12 @@ class BaseScheduler:
 
 
 def _is_true(value: object) -> bool:
-    """Return whether an option is on. In a dictionary of settings it may be text."""
+    """Return whether an option is on. In a dictionary of settings, the value may be a string such as "true"."""
     return str(value).lower() in ("true", "1", "yes", "on", "y", "t")
 
 
 def _zone_of_host() -> str:
-    """Return the time zone of this process. If TZ and /etc/localtime differ, TZ counts, as for Python's local time."""
+    """Return the time zone of this process. If TZ and /etc/localtime differ, TZ wins, as in Python's local time."""
     try:
         return host_timezone(os.environ).name
     except ConfigError:

@@ -19,11 +19,11 @@ class BlockingScheduler(BaseScheduler):
     def start(self, paused: bool = False) -> None:
         """Start the scheduler, and return after `shutdown`. Ctrl-C raises KeyboardInterrupt here.
 
-        Returns at once in a process that gets no node, such as a worker that imports the program to call its functions.
+        Returns at once if the node is disabled in this process, as in a worker that imports the program to run a job.
         """
         enabled: Any = self._node_arguments.get("enabled")
         if enabled is None and not os.environ.get(VARIABLE) and "pytest" not in sys.modules:
-            # By default, a management command of Django or Flask gets no node, but this scheduler needs one.
+            # By default, no node starts in a management command of Django or Flask, but this scheduler needs one.
             self._node_arguments["enabled"] = enabled = True
         # If the scheduler is already running, keep the event, because the first `start` still waits for it. The call of
         # `super().start` then raises an error.

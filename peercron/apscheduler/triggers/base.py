@@ -53,7 +53,7 @@ def zone_name(zone: Zone | None) -> str | None:
 
 
 def instant(at: Time, zone: str | None) -> datetime:
-    """Return a time as a datetime with a time zone, in whole milliseconds like the slots of jobs.
+    """Convert a time to an aware datetime. Truncates it to milliseconds, which is the resolution of slots.
 
     A time without an offset is in `zone`. If `zone` is None, it is in the time zone of this host.
     """

@@ -8,10 +8,10 @@ from typing import Final
 
 from peercron.apscheduler.triggers.base import BaseTrigger, Time, Zone, optional_instant, refuse, zone_name
 
-#: The fields in the order of a cron expression, each with its smallest value, or "*" for the weekday.
+#: The fields in the order of a cron expression, each with its default: the smallest value, or "*" for the weekday.
 FIELDS: Final[Mapping[str, int | str]] = {"second": 0, "minute": 0, "hour": 0, "day": 1, "month": 1, "day_of_week": "*"}
-#: The fields from the longest unit to the shortest. With only hour=2, the fields before hour match any value, and those
-#: after it have their value from FIELDS.
+#: The fields from the longest unit to the shortest. This order decides the value of omitted fields. For example,
+#: if only hour=2 is given, the fields before "hour" become "*", and those after it get their default from FIELDS.
 SIGNIFICANCE: Final = ("month", "day", "day_of_week", "hour", "minute", "second")
 WEEKDAYS: Final = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
 _COMMA: Final = re.compile(r"\s*,\s*")
@@ -86,7 +86,8 @@ def _days(text: str) -> tuple[str, str]:
         else:
             days.append("L" if part == "last" else part)
     if days and weekdays:
-        # The job must run when either field matches. But if a field began with *, cron would wait until both match.
+        # The job must run when either the day or the weekday matches. But cron requires both to match if one of them
+        # begins with *. So write 1-31 instead of *.
         days = [re.sub(r"^\*", "1-31", day) for day in days]
     return ",".join(days) or "*", ",".join(weekdays) or "*"
 

@@ -12,7 +12,7 @@ from peercron.cli.output import Column, format_instant, print_message, print_rec
 from peercron.cli.route_paths import resource_path
 from peercron.core.model.alerts import ChannelKind
 
-#: Additional time for the answer to a test. The node sends the message first, which can take about 20 s.
+#: Extra timeout for `channel test`. The node answers only after it has sent the message, which can take about 20 s.
 ANSWER_S = 30.0
 
 channel = table_group(

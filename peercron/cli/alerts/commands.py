@@ -11,7 +11,7 @@ from peercron.cli.output import Column, format_instant, print_message, print_row
 
 @click.group()
 def alert() -> None:
-    """Show open problems, and choose who hears of them.
+    """Show open problems, and choose who is alerted.
 
     To choose the channels for alerts about a job, set the key `notify` of that job.
     """
@@ -50,8 +50,8 @@ def list_alerts() -> int:
 def silence(pattern: str, for_: str, why: str) -> None:
     """Send no alerts about some jobs, nodes or queues for a while.
 
-    PATTERN is the name of a job, node or queue, in which * stands for any text. When the silence ends, open problems
-    are reported if nobody was told about them before.
+    PATTERN is the name of a job, node or queue, in which * stands for any text. When the silence ends, alerts are
+    sent for the open problems that have not been reported yet.
     """
     options = options_of()
     body = {"pattern": pattern, "duration": for_, "why": why}
@@ -68,8 +68,8 @@ def silence(pattern: str, for_: str, why: str) -> None:
 def route(what: str, channels: tuple[str, ...]) -> None:
     """Choose the channels for alerts about the cluster itself.
 
-    These alerts report problems such as lost nodes. Without a channel, nobody gets them. `alert list` shows the
-    channels.
+    These alerts report problems such as lost nodes. If you give no CHANNEL, they are not sent. `alert list` shows the
+    chosen channels.
     """
     options = options_of()
     answer = options.connection().request("PUT", f"/v1/alerts/{what}", {"channels": list(channels)}).json

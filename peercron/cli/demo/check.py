@@ -39,7 +39,7 @@ class SampleJob:
 
 @dataclass(slots=True)
 class LedgerCheck:
-    """The result of the check. The check passes if no slot is missing or doubled, and all runs have ended."""
+    """The result of the check. The check passes if no slot is missing or duplicated, and all runs have ended."""
 
     slots: int = 0
     missing: list[str] = field(default_factory=list)
@@ -109,8 +109,8 @@ class LedgerCheck:
             entries: its ledger, oldest first.
             after_ms: when the job was created. Earlier slots are not checked.
             through_ms: slots up to this instant must be in the ledger.
-            kept: maximum number of entries in the ledger. In a full ledger, slots before the first entry are not
-                checked.
+            kept: maximum number of entries in the ledger. A full ledger may have dropped old entries, so slots before
+                its first entry are not checked.
         """
         if len(entries) >= kept:
             after_ms = max(after_ms, entries[0]["slot"] - 1)

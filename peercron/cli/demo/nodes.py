@@ -17,12 +17,12 @@ from peercron import parent_process
 from peercron.client import Connection
 from peercron.errors import PeercronError
 
-#: Ports of the first node, if they are free. Commands without --addr find the demo, because they try this HTTP port.
+#: Ports of the first node, if they are free. This HTTP port is the CLI's default, so commands need no --addr.
 FIRST_PEER_PORT = 7_400
 FIRST_HTTP_PORT = 8_400
-#: Time between SIGTERM and SIGKILL at the end.
+#: When the demo ends, each node has this long to stop after SIGTERM. Then it gets SIGKILL.
 STOP_S = 10.0
-#: Exit codes after a signal. A node that handles SIGTERM ends with 0.
+#: Exit codes of a node that was stopped by a signal. They include 0, because a node exits cleanly on SIGTERM.
 _KILLED = (-signal.SIGKILL, -signal.SIGTERM, 0)
 
 
@@ -82,7 +82,7 @@ class DemoNode:
         self.process.wait()
 
     def get(self, path: str, timeout_s: float = 1.0) -> Any:
-        """Return the JSON of a GET to this node. None: the request failed."""
+        """Return the JSON of a GET to this node, or None if the request failed."""
         try:
             return Connection([self.url], timeout_s).request("GET", path).json
         except PeercronError:

@@ -1,4 +1,4 @@
-"""The course of a demo: start the nodes, show the runs, kill and restart the leader, check the ledger, clean up."""
+"""The steps of a demo: start the nodes, show the runs, kill and restart the leader, check the ledger, clean up."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ class Scenario:
         leader = self._status()["leader"]
         target = next((node for node in self.demo_nodes if node.name != leader), self.demo_nodes[0])
         at_ms = (self.clock.wall_ms() + AT_AHEAD_MS) // 1_000 * 1_000
-        # Every slot should get a run. So runs may overlap. A slot that comes due while there is no leader gets its run
+        # Every slot should get a run. So runs may overlap, and slots that come due while there is no leader are run
         # later.
         common = {"owner": "demo", "overlap": "allow", "misfire": {"policy": "all", "max": 100}, "timeout": "10s"}
         hello = {"name": "hello", "every": "1s", "shell": 'echo "hello from $PEERCRON_NODE"'}

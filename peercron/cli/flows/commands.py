@@ -29,7 +29,7 @@ from peercron.units import counted
 
 
 def _not_empty(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
-    """Refuse an empty value, which often comes from an unset shell variable. It must not act like a missing option."""
+    """Refuse an empty value instead of treating it as an omitted option. It often comes from an unset variable."""
     if value is not None and not value.strip():
         raise click.BadParameter("must not be empty", ctx, param)
     return value
@@ -51,7 +51,7 @@ REPAIRS_NAMED = 3
 def flow() -> None:
     """Show, retry and cancel flows.
 
-    A flow is a run and all runs that it starts through `after`. For example, each night of a nightly chain is a flow.
+    A flow is a run and all runs that it starts through `after`. A nightly chain of jobs makes one flow per night.
     NAME is the job that began the flow, the job of one of its steps, or the id of a flow.
     """
 
@@ -169,7 +169,7 @@ def _nodes(step: Row) -> str:
 
 
 def _result(step: Row) -> str:
-    """Return why a step is in its state. If there is no reason: the result that the step passes to later steps."""
+    """Return the reason for a step's state or, if there is none, the result that the step passes to later steps."""
     return step["reason"] or ", ".join(f"{key}={_short(value)}" for key, value in (step["result"] or {}).items()) or "–"
 
 
@@ -211,14 +211,14 @@ def retry(name: str, slot: str | None, start: str | None, dry_run: bool) -> None
 
 
 def _step_named(row: Row, name: str) -> str:
-    """Return the name of a step. `name` may lack the namespace if only one step matches."""
+    """Return `name` with its namespace added, if it has none and matches exactly one step. Otherwise return `name`."""
     names = [short_name(step["job"]) for step in row["steps"]]
     alike = [each for each in names if each.rpartition("/")[2] == name]
     return alike[0] if name not in names and len(alike) == 1 else name
 
 
 def _with_advice(options: Options, error: Refused, name: str, tried: Row) -> Refused:
-    """Return the refusal of a retry. If the flow is live or has succeeded, add what the user can do instead."""
+    """Return the error for a refused retry. If the flow is still live or has succeeded, add advice where possible."""
     is_live = tried["finished_at"] is None
     if error.code != "conflict" or not (is_live or tried["state"] == "succeeded"):
         return error

@@ -70,7 +70,7 @@ def slot_text(row: Row) -> str:
 
 
 def is_slot(row: Row, slot: str) -> bool:
-    """Return whether a flow has this slot. `slot` is an instant, or the beginning of the slot's local time.
+    """Return whether a flow has this slot. `slot` is a time with a UTC offset, or a prefix of the local slot time.
 
     A local time may end with the time zone of the schedule, as in the output of `flow list`.
 

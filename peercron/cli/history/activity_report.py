@@ -25,8 +25,8 @@ REPAIR = "TO REPAIR IT"
 def report(since: str | None) -> int:
     """Show what has happened since last evening.
 
-    Prints counts first. Then come failed, missed and long runs, lost nodes, and other open problems. If a command can
-    help, it is in the last column. Exit codes: 0 fine, 5 something is wrong.
+    Prints counts first. Then come failed, missed and long runs, lost nodes, and other open problems. The last column
+    suggests a command, if one can help. Exit codes: 0 fine, 5 something is wrong.
     """
     options, now = options_of(), local_now()
     answer = options.get("/v1/report", since=since or instant_text(_yesterday_evening(now)))
@@ -60,7 +60,7 @@ def report(since: str | None) -> int:
 
 
 def _yesterday_evening(now: datetime) -> datetime:
-    """Return 18:00 of yesterday in the time zone of this host, also if the clocks were changed in the night."""
+    """Return 18:00 of yesterday in the time zone of this host, even if daylight saving time changed overnight."""
     return datetime.combine(now.date() - timedelta(days=1), time(EVENING)).astimezone()
 
 
@@ -80,6 +80,6 @@ def _why(row: Row) -> str:
 
 
 def local_text(instant: str, now: datetime) -> str:
-    """Return an instant in the time zone of this host: the time of day, and the date if it is 20 hours or more away."""
+    """Format an instant as this host's local time. Includes the date only if it is 20 hours or more from `now`."""
     at = datetime.fromisoformat(instant).astimezone()
     return f"{at:%H:%M}" if abs(now - at) < timedelta(hours=20) else f"{at:%Y-%m-%d %H:%M}"

@@ -14,7 +14,7 @@ from peercron.cli.output import Row, format_instant, print_message, print_record
 from peercron.cli.route_paths import job_path
 from peercron.errors import Refused
 
-#: To find the next run of a new job, `job add` looks at this many slots, at most.
+#: To find the next run of a new job, `job add` looks at no more than this many upcoming slots.
 SLOTS_SEARCHED = 20
 #: Flags with a duration. As everywhere on the command line, a number without a unit is in seconds.
 _DURATIONS = ("every", "timeout", "slice", "retry_base", "retry_cap", "misfire_window")
@@ -158,7 +158,7 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
         print_message(options, f"runs {row['in_words']}")
     for note in row.get("notes", ()):
         print_message(options, f"note: {note}")
-    # In mode slice with on_absent = "skip", nodes fire by their clocks alone. Such a job cannot be run by hand.
+    # In mode slice with on_absent = "skip", only the nodes' own clocks start runs. So `job run` is not possible.
     by_hand = row.get("mode") != "slice" or row.get("on_absent", "skip") != "skip"
     try_it, turns = (
         f"Try it now:  peercron job run {name} --follow",
@@ -172,7 +172,7 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
 
 
 def _next_run(slots: Sequence[Row], options: Options) -> str:
-    """Return when the job runs next, or why none of its next slots will run. Empty if it has no slots."""
+    """Return when the job runs next, or why none of its next slots will run. Returns "" if it has no slots."""
     first = next((slot["scheduled_for"] for slot in slots if "left_out" not in slot), None)
     if first is not None:
         return f"next run {format_instant(first, options)}.   "

@@ -267,7 +267,7 @@ def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]
 )
 @common()
 def backfill(name: str, from_: str, to: str, dry_run: bool, force: bool, at_once: int) -> None:
-    """Run slots of the past that have not succeeded.
+    """Run past slots that have not succeeded.
 
     The slots are those from --from to --to, at most 100. For each slot, the jobs that run after this job also run.
     """
@@ -315,7 +315,7 @@ def _change_each(names: tuple[str, ...], action: str, result: str, body: Row | N
 @named("name")
 @common()
 def failback(name: str) -> None:
-    """Mode standby: return to the first healthy node in `nodes`.
+    """Mode standby: move a job back to the first healthy node in `nodes`.
 
     The next run goes there, without waiting for `failback_after`.
     """

@@ -17,7 +17,7 @@ from peercron.errors import ConfigError, PeercronError
 
 @click.command()
 @named("name")
-@click.option("-y", "--yes", is_flag=True, help="Apply the change without a question.")
+@click.option("-y", "--yes", is_flag=True, help="Apply the change without asking for confirmation.")
 @common()
 def edit(name: str, yes: bool) -> None:
     """Change a job in your editor ($EDITOR).

@@ -34,7 +34,8 @@ DEFAULT_NODES = ("a", "b", "c")
 def explain(name: str, at: str | None) -> None:
     """Explain why a job is running or not, and what it waits for.
 
-    With --at: whether the job had a slot then, how it ended, what happened in the cluster, and which slot came next.
+    With --at, explain a past time instead: whether the job had a slot then, how that slot ended, what happened in the
+    cluster, and which slot came next.
     """
     options = options_of()
     if at is not None:
@@ -48,7 +49,7 @@ def explain(name: str, at: str | None) -> None:
         return
     for sentence in row["why"]:
         print_line(sentence)
-    # If no node may run the job, the sentences in `why` already name each node.
+    # List the nodes only if one of them may run the job. Otherwise the sentences in `why` already name each node.
     if any(node["may_run"] for node in row["nodes"]):
         for node in row["nodes"]:
             print_line(f"  {node['node']}: {node['why'] or 'may run it'}")

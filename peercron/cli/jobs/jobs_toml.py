@@ -19,7 +19,7 @@ from peercron.units import counted
 if TYPE_CHECKING:
     from peercron.jobs_toml import JobsFile
 
-#: A busy node checks and applies at least this many jobs in a second. So large files get a longer timeout.
+#: Even a busy node checks and applies this many jobs per second. The timeout grows by one second per this many jobs.
 JOBS_PER_SECOND = 200
 #: Actions that change something, and their signs in the output.
 _SIGNS = {"create": "+", "update": "~", "delete": "-"}
@@ -49,7 +49,7 @@ def located_problems(file: JobsFile, options: Options) -> Iterator[None]:
 def plan_changes(options: Options, document: dict[str, Any], *, prune: bool) -> list[dict[str, Any]]:
     """Return what applying a document would change."""
     try:
-        # A plan changes nothing. So if a node does not answer, `again` lets the next node get the same request.
+        # A plan changes nothing. So if a node does not answer, it is safe to retry on the next node (`again`).
         answer = _send(options, "/v1/plan", document, prune=prune, again=True)
     except OutcomeUnknown as error:
         raise Unreachable(f"{error.message.partition(';')[0]}; a plan changes nothing") from None
@@ -144,7 +144,7 @@ def _print_schedule(change: dict[str, Any]) -> None:
 
 
 def _value_text(value: object) -> str:
-    """Return a value in the syntax of jobs.toml, but text without quotes."""
+    """Format a value in the syntax of jobs.toml, except that a string gets no quotes and None becomes a dash."""
     from peercron.jobs_toml import value_to_toml
 
     return "–" if value is None else value if isinstance(value, str) else value_to_toml(value)
@@ -170,6 +170,6 @@ def export(**filters: str | None) -> None:
     params = {key: value for key, value in filters.items() if value}
     if options.output in ("table", "wide"):
         answer = options.connection().request("GET", "/v1/export", params=params | {"format": "toml"})
-        click.echo(answer.body, nl=False)  # TOML is always UTF-8, also if the terminal is not
+        click.echo(answer.body, nl=False)  # TOML is always UTF-8, whatever the terminal's encoding is
     else:
         print_record(options, options.get("/v1/export", **params), (), name="owner")
