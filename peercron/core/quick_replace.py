@@ -1,4 +1,4 @@
-"""Changed copies of rows, without the cost of `dataclasses.replace`."""
+"""A faster `dataclasses.replace` for dataclasses with slots."""
 
 from __future__ import annotations
 

@@ -50,7 +50,7 @@ class TimerQueue:
         self._due_ms.pop(key, None)
 
     def pop(self, now_ms: int) -> str | None:
-        """Remove and return the earliest key that is due. None: no key is due."""
+        """Remove and return the earliest key that is due. Return None if no key is due."""
         at_ms = self.next_ms()
         if at_ms is None or at_ms > now_ms:
             return None
@@ -59,7 +59,7 @@ class TimerQueue:
         return key
 
     def next_ms(self) -> int | None:
-        """Return when the earliest key is due. None: the queue is empty."""
+        """Return when the earliest key is due, or None if the queue is empty."""
         heap, due_ms = self._heap, self._due_ms
         while heap and due_ms.get(heap[0][1]) != heap[0][0]:
             heappop(heap)

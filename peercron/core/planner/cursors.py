@@ -1,10 +1,12 @@
 """Cursors: which slots of a job are due, and when the next one is.
 
 Several slots of a job can be due together, for example after a time without a leader. These slots are called a gap. One
-command lists at most SLOTS_PER_FIRE_MAX slots, so a long gap takes several commands. The next command is planned when
-the previous one has been applied. If a gap has more than GAP_SLOTS_MAX slots, the older slots share a single ledger
-entry, because the ledger would drop their entries at once.
-So after a year without a leader, a job that fires every second needs four commands for its 30 million slots.
+Fire command lists at most SLOTS_PER_FIRE_MAX slots, so a long gap takes several commands. The next command is planned
+when the previous one has been applied.
+
+Only the newest GAP_SLOTS_MAX slots of a gap are listed. All older slots share a single ledger entry, because the ledger
+has no room for more entries. So after a year without a leader, a job that fires every second needs only four commands
+for its 30 million slots.
 """
 
 from __future__ import annotations
@@ -57,6 +59,6 @@ def _or_never(slot_ms: int | None) -> int:
 
 
 def is_pending(fire: Fire, job: Job, cursor: Cursor) -> bool:
-    """Return whether the command still fits the job and its cursor, and has not been applied yet."""
+    """Return whether `fire` was planned for the job's current revision and cursor, and is not applied yet."""
     planned_from = (fire.revision, fire.after_ms) == (job.revision, cursor.after_ms)
     return planned_from and (fire.through_ms, fire.next_ms) != (cursor.after_ms, cursor.next_ms)

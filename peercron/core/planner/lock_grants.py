@@ -52,8 +52,9 @@ class LockPlanner:
         return grants
 
     def settle(self, command: GrantLock, verdict: Verdict | None, now_ms: int) -> None:
-        """Process the result of a command from `plan`. `verdict` None: the result is unknown, or the command was not
-        proposed.
+        """Process the result of a command from `plan`.
+
+        `verdict` is None if the result is unknown, or if the command was not proposed.
         """
         key = f"{command.namespace}/{command.name}"
         left = self._pending.get(key, 1) - 1
@@ -66,7 +67,7 @@ class LockPlanner:
             self._due.put(key, now_ms + REST_MS)
 
     def next_ms(self) -> int | None:
-        """Return when `plan` will have something to propose. None: nothing until the state changes."""
+        """Return when `plan` will have something to propose, or None if the state must change first."""
         return self._state.now_ms if self._unseen or self._state.changed_locks else self._due.next_ms()
 
     def __len__(self) -> int:

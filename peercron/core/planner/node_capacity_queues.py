@@ -20,7 +20,7 @@ def free_places(state: ClusterState) -> int:
 
 
 def runs_with_room(state: ClusterState) -> Iterator[str]:
-    """Yield the first runs in the queues of members that have room: for each member, as many as it can take."""
+    """Yield the first runs from each member's queue of waiting runs, as many as the member has room for."""
     for member in _takers(state) if state.room_queues else ():
         yield from islice(state.room_queues.get(member.info.id, ()), room_on(state, member.info.id))
 

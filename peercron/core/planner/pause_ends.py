@@ -1,4 +1,4 @@
-"""Pauses with an end: the leader resumes a job when its pause is over."""
+"""Timed pauses: the leader resumes a job when its pause is over."""
 
 from __future__ import annotations
 
@@ -31,8 +31,9 @@ class PausePlanner:
             self._ends.put(uid, job.pause_end_ms)
 
     def plan(self, now_ms: int, room: int) -> list[ResumeJob]:
-        """Return the commands to propose now, at most `room`. No command is returned again until `settle` has got its
-        result.
+        """Return the commands to propose now, at most `room`.
+
+        A command is not returned again until its result has been passed to `settle`.
         """
         plans: list[ResumeJob] = []
         while len(plans) < min(room, RESUMED_PER_PLAN_MAX) and (uid := self._ends.pop(now_ms)) is not None:
@@ -50,7 +51,7 @@ class PausePlanner:
             self._ends.put(uid, max(job.pause_end_ms, self._state.now_ms + rest_ms))
 
     def next_ms(self) -> int | None:
-        """Return when `plan` will have something to propose. None: nothing until the state changes."""
+        """Return when `plan` will have something to propose, or None if the state must change first."""
         return self._ends.next_ms()
 
     def __len__(self) -> int:

@@ -57,8 +57,8 @@ from peercron.core.schedule.calendars import left_out
 from peercron.core.schedule.slots import ScheduleError
 from peercron.core.timer_queue import TimerQueue
 
-#: How long to wait before another try, in milliseconds, after refusals that a race can cause. After any other refusal,
-#: the wait is REST_MS.
+#: Refusals that a race can cause, each with the delay in milliseconds before the command is proposed again. After any
+#: other refusal, the delay is REST_MS.
 REST_AFTER_MS = {
     Refusal.STALE_PLAN: 0,
     Refusal.NOT_FOUND: 0,
@@ -81,10 +81,11 @@ class Planner:
     def __init__(self, state: ClusterState, *, leading_since_ms: int = 0, gathered_ms: int = 0) -> None:
         """Create the planner.
 
-        `leading_since_ms`: when this node began to lead, or restored a snapshot as the leader (UTC). If an earlier slot
-        was not fired, the planner assumes that there was no leader at the time of this slot.
+        `leading_since_ms`: when this node began to lead, or restored a snapshot as the leader (UTC). If a slot before
+        this time was not fired, the planner assumes that the cluster had no leader when the slot was due.
 
-        `gathered_ms`: pause after slots were fired. Slots that become due in the pause are fired together after it.
+        `gathered_ms`: after it has fired slots, the planner waits this long before it fires more. Slots that become due
+        meanwhile are then fired in one batch.
         """
         self._state = state
         self._leading_since_ms = leading_since_ms
@@ -95,7 +96,7 @@ class Planner:
         self._gathered_ms, self._gathers_until_ms = gathered_ms, 0
         #: Jobs by the time of their next Fire command.
         self._due = TimerQueue()
-        #: Jobs whose next slot is not computed yet. The next plans compute it.
+        #: Jobs whose next slot is not computed yet. Later calls of `plan` compute it.
         self._uncomputed = TimerQueue()
         #: Runs that wait for a node, and runs whose shards wait at a barrier, by the time of their next check.
         self._waiting = TimerQueue()
@@ -127,7 +128,7 @@ class Planner:
         `now_ms` is the leader's wall clock (UTC). If it is behind the time of the state, the planner uses the time of
         the state.
 
-        `plan` does not return a command again until `settle` has got its result or the state has changed.
+        `plan` does not return a command again until its result is passed to `settle`, or the state changes.
         """
         self.observe()
         self._examine_batch()
@@ -154,8 +155,9 @@ class Planner:
             self._queues.examine_all()
 
     def settle(self, command: Command, verdict: Verdict | None) -> None:
-        """Process the result of a command from `plan`. `verdict` None: the result is unknown, or the command was not
-        proposed.
+        """Process the result of a command from `plan`.
+
+        `verdict` is None if the result is unknown, or if the command was not proposed.
         """
         rest_ms = 0
         if isinstance(verdict, Refused):
@@ -178,7 +180,7 @@ class Planner:
     def next_due_ms(self) -> int | None:
         """Return when to call `plan` next (UTC). A time in the past means now.
 
-        None: not before the state changes or `settle` gets a result.
+        Return None if there is nothing to do until the state changes or `settle` is called.
         """
         state = self._state
         if (
@@ -207,7 +209,7 @@ class Planner:
         self._examine_runs([self._unseen_runs.popleft() for _ in range(seen)])
 
     def _room(self) -> int:
-        """Return how many more commands can be proposed before the results of earlier ones are known."""
+        """Return how many more commands may be proposed now. At most PLANS_IN_FLIGHT_MAX may await their result."""
         under_way = (self._firing, self._placing, self._locks, self._queues, self._pauses)
         return max(0, PLANS_IN_FLIGHT_MAX - sum([len(commands) for commands in under_way]))
 
@@ -304,7 +306,7 @@ class Planner:
         return command
 
     def _waits_for_room(self, run_id: str, known: dict[str, set[str]] | None = None) -> bool:
-        """Return whether the run needs no PlaceRun, because it already waits for room on the right members.
+        """Return whether the run needs no PlaceRun, because it is already queued on the members that it must wait for.
 
         `known`: job uid -> the members that new runs of the job wait for. Several calls can share this cache, but only
         while no member has room.
@@ -328,7 +330,7 @@ class Planner:
     def _has_node(self, run_id: str) -> bool:
         run = self._state.runs[run_id]
         if run.state is RunState.RUNNING:
-            return True  # the run was placed before: PlaceRun is due again, because the run's barrier has timed out
+            return True  # the run is already placed, but its barrier has timed out, which needs another PlaceRun
         job = self._state.jobs[run.job_uid]
         in_pool_queue = run_id in self._state.pool_lines.get(job.definition.pool, ())
         if waiter_id_of(self._state, job, run) and lock_taken(self._state, job, run):
@@ -337,7 +339,7 @@ class Planner:
             return False  # a larger pool or the end of another run unblocks the run
         before = shard_before(self._state, run)
         if before and before not in self._placing:
-            return False  # the placement of the other shard unblocks this one
+            return False  # the shard `before` must be placed first, which then unblocks this shard
 
         if run.parent and run.definition is not None and node_full(self._state, run.definition, run.member):
             # The shard's node already has as many attempts of the job as `per_node` allows. The shard waits until one
@@ -351,7 +353,7 @@ class Planner:
         return placement.placeable(self._state, job, run)
 
     def _ready_ms(self, run_id: str) -> int:
-        """Return when the run may be placed. If its shards already wait at a barrier: when the barrier times out."""
+        """Return when the run may be placed or, if its shards already wait at a barrier, when the barrier times out."""
         run = self._state.runs[run_id]
         return (run.not_before_ms if run_id in self._state.unplaced else run.barrier_by_ms) or AT_ONCE
 

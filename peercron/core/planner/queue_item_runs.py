@@ -1,4 +1,4 @@
-"""The leader turns queue items into runs, as long as a node of the job has room."""
+"""The leader turns queue items into runs of the job that consumes the queue, while one of its nodes has room."""
 
 from __future__ import annotations
 
@@ -62,8 +62,9 @@ class QueuePlanner:
         return takes
 
     def settle(self, command: TakeItem, verdict: Verdict | None, now_ms: int) -> None:
-        """Process the result of a command from `plan`. `verdict` None: the result is unknown, or the command was not
-        proposed.
+        """Process the result of a command from `plan`.
+
+        `verdict` is None if the result is unknown, or if the command was not proposed.
         """
         uid = command.job_uid
         left = self._pending.get(uid, 1) - 1
@@ -78,7 +79,7 @@ class QueuePlanner:
             self._due.put(uid, now_ms + REST_MS)
 
     def next_ms(self) -> int | None:
-        """Return when `plan` will have something to propose. None: nothing until the state changes."""
+        """Return when `plan` will have something to propose, or None if the state must change first."""
         return self._state.now_ms if self._state.changed_queues else self._due.next_ms()
 
     def __len__(self) -> int:
@@ -100,7 +101,7 @@ class QueuePlanner:
             self._schedule(uid)
 
     def _schedule(self, uid: str) -> None:
-        """Let `plan` examine the job if it can take more items: at once, or when the next delayed item is due."""
+        """If the job can take more items, schedule it for `plan`: at once, or when the next delayed item is due."""
         if uid in self._pending:
             return
         self._due.drop(uid)

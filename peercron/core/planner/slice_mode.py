@@ -25,8 +25,8 @@ from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, stands_f
 from peercron.core.schedule.slots import ScheduleError
 from peercron.core.timer_queue import TimerQueue
 
-#: To find a node's next slot, one search examines at most this many slots. If none of them belongs to the node, the
-#: search continues when they are past.
+#: A search for a node's next slot examines at most this many slots of the job. If none of them belongs to the node, the
+#: search is resumed when the time of these slots has passed.
 SLOTS_PER_SEARCH: Final = 10
 
 
@@ -63,7 +63,10 @@ class SlicePlanner:
             self._due.put(uid, AT_ONCE)
 
     def plan(self, now_ms: int) -> list[RecordSlices | ArrangeSlices]:
-        """Return the commands to propose now. No command is returned again until `settle` has got its result."""
+        """Return the commands to propose now.
+
+        A command is not returned again until its result has been passed to `settle`.
+        """
         plans: list[RecordSlices | ArrangeSlices] = [*self._assignment()]
         if plans:
             return plans  # assign the slices first, because the assignment decides which node has missed a slot
@@ -89,7 +92,7 @@ class SlicePlanner:
             self._due.put(command.job_uid, self._state.now_ms + rest_ms if rest_ms else AT_ONCE)
 
     def next_ms(self) -> int | None:
-        """Return when `plan` will have something to examine. None: nothing until the state changes."""
+        """Return when `plan` will have something to examine, or None if the state must change first."""
         if self._state.slices and self._assigned_at != self._state.roster_revision:
             return self._state.now_ms
         return self._due.next_ms()
@@ -125,9 +128,10 @@ class SlicePlanner:
 def missing_slots(
     state: ClusterState, job: Job, now_ms: int, searched: dict[str, Searched]
 ) -> tuple[RecordSlices | None, int]:
-    """Return the command that records the due slots of one node that is not a member, and when to search again.
+    """Find the due slots of a node that is not a member. Return (command that records them, time of the next search).
 
-    The command is None if no such slot is due. The time is INSTANT_NEVER if no such slot will follow.
+    One command covers only one node. The command is None if no such node has a due slot. The time is INSTANT_NEVER if
+    no such node has a future slot.
 
     `searched`: node -> the part of the schedule in which earlier searches have found no slot of this node. This
     function updates it.
@@ -175,9 +179,10 @@ def _paused_through_ms(state: ClusterState, job: Job, now_ms: int) -> int:
 
 
 def _result(name: str, *, expected: bool) -> tuple[RunState, str]:
-    """Return the result for slots of a node that is not a member.
+    """Return the outcome and the reason to record for the slots of a node that is not a member.
 
-    `expected`: True if the newest assignment gives slices to the node. A node that has not joined yet can get slices.
+    `expected`: True if the newest assignment gives slices to the node, for example because it has yet to join. Its
+    slots are then MISSED. Otherwise the node counts as removed, and its slots are LOST.
     """
     if expected:
         return RunState.MISSED, coded("node_unknown", name)

@@ -28,16 +28,18 @@ class RestorePlanner:
         return [self._planned]
 
     def settle(self, command: AbandonRestore, verdict: Verdict | None, rest_ms: int) -> None:
-        """Process the result of a command from `plan`. `verdict` None: the result is unknown, or the command was not
-        proposed. `rest_ms`: how long to wait before another try.
+        """Process the result of a command from `plan`.
+
+        `verdict` is None if the result is unknown, or if the command was not proposed. `rest_ms` is how long to wait
+        before another try.
         """
         if command == self._planned and (verdict is None or rest_ms):
             self._planned, self._rest_until_ms = None, self._state.now_ms + rest_ms
 
     def next_ms(self) -> int | None:
-        """Return when the restore will be abandoned if nothing more arrives.
+        """Return when the restore will be abandoned if no more of its data arrives.
 
-        None: there is no restore, or the command that abandons it was already proposed.
+        Return None if there is no restore, or if the command that abandons it was already proposed.
         """
         stage = self._state.stage
         if stage is None or self._planned == AbandonRestore(stage.restore_id, stage.touched_ms):

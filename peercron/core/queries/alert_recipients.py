@@ -21,7 +21,10 @@ def notify_of(state: ClusterState, kind: ProblemKind, subject: str) -> Notify:
 
 
 def untold_channels(state: ClusterState, problem: Problem, now_ms: int) -> tuple[str, ...]:
-    """Return the channels that should get their first notice of a problem now, and have room for the notice."""
+    """Return the channels that should get their first notice of a problem now.
+
+    A channel that already has NOTICES_MAX pending notices is left out.
+    """
     notify = notify_of(state, problem.kind, problem.subject)
     needed = notify.after if problem.kind is ProblemKind.FAILED else 1
     if problem.count < needed or is_silenced(state, problem.subject, now_ms):

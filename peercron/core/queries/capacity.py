@@ -24,7 +24,7 @@ POOL_TURN_LEVEL = 3
 
 
 def job_full(state: ClusterState, job: Job, run: Run) -> str:
-    """Return the reason why the run must wait for other runs of its job. Empty: the run need not wait."""
+    """Return why the run must wait for other runs of its job (`concurrency.per_job`), or "" if it need not wait."""
     most = job.definition.concurrency.per_job
     if not most or live_attempts_of(state, job.uid) < most:
         return ""
@@ -32,7 +32,7 @@ def job_full(state: ClusterState, job: Job, run: Run) -> str:
 
 
 def node_full(state: ClusterState, definition: Definition, member_id: str) -> str:
-    """Return the reason why the member gets no further attempts of the job. Empty: the member can get more."""
+    """Return a reason if the member has reached the job's limit `concurrency.per_node`, or else ""."""
     most = definition.concurrency.per_node
     if not most:
         return ""
@@ -45,7 +45,8 @@ def room_on(state: ClusterState, member_id: str) -> int:
 
     A member is full while it has as many live attempts as its setting `runs_max` allows. It is also full while
     NODE_UNSTARTED_MAX of these attempts have not started. Without this second limit, a burst of attempts could keep a
-    slow node so busy that its session expires. For the second limit, CALLS_PER_UNSTARTED calls count as one attempt.
+    slow node so busy that its session expires. For the second limit, CALLS_PER_UNSTARTED HTTP or TCP calls count as one
+    attempt.
     """
     if state.level < ROOM_LEVEL:
         return NODE_RUNS_MAX
@@ -59,12 +60,18 @@ def room_on(state: ClusterState, member_id: str) -> int:
 
 
 def is_call(run: Run) -> bool:
-    """Return whether the run's attempts are HTTP or TCP calls. False: they are processes, or the run has had none."""
+    """Return whether the run's attempts are HTTP or TCP calls, as opposed to processes.
+
+    Return False if the run has no `definition` yet. It gets one with its first attempt at the latest.
+    """
     return run.definition is not None and isinstance(run.definition.task, HttpTask | TcpTask)
 
 
 def has_room_for(state: ClusterState, run_id: str, member_id: str) -> bool:
-    """Return whether the member can take the run now. Runs that wait for room on the member come before all others."""
+    """Return whether the member can take the run now.
+
+    If runs are queued for room on the member, it takes only those runs.
+    """
     if not room_on(state, member_id):
         return False
     queue = state.room_queues.get(member_id)
@@ -81,14 +88,17 @@ def awaited_members(state: ClusterState, run_id: str) -> set[str]:
 
 
 def places_left(state: ClusterState, member_id: str) -> int:
-    """Return how many more attempts the member's setting `runs_max` allows. Negative: the setting was lowered."""
+    """Return how many more attempts the member's setting `runs_max` allows.
+
+    The result is negative if the setting was lowered below the number of live attempts.
+    """
     member = state.members.get(member_id)
     most = NODE_RUNS_MAX if member is None else member.info.runs_max
     return most - len(state.live_attempts.get(member_id, ()))
 
 
 def pool_full(state: ClusterState, job: Job, run: Run) -> str:
-    """Return the reason why the run must wait for its pool. Empty: the job has no pool, or its pool has room."""
+    """Return why the run must wait for its pool, or "" if the pool has room or the job has no pool."""
     name = job.definition.pool
     if not name:
         return ""
@@ -109,7 +119,7 @@ def pool_use(state: ClusterState, name: str) -> int:
 
 
 def live_attempts_of(state: ClusterState, job_uid: str, member_id: str = "") -> int:
-    """Return the number of live attempts of a job on a member. `member_id` empty: on all members."""
+    """Return the number of live attempts of a job on a member, or on all members if `member_id` is empty."""
     return _counts(state).get(f"{job_uid}\n{member_id}" if member_id else job_uid, 0)
 
 

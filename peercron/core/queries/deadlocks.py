@@ -22,7 +22,7 @@ from peercron.core.reasons import coded, joined
 
 
 def deadlock(state: ClusterState, key: str, claim: Claim) -> str:
-    """Return the cycle that the claim would close if it waited for the lock `key`. Empty: no cycle was found.
+    """Describe the cycle that the claim would close by waiting for the lock `key`. Return "" if no cycle is found.
 
     An owner that neither holds a lock nor waits for one cannot be part of a cycle. The search gives up after
     DEADLOCK_WAITS_MAX waits, so it can miss a very large cycle.

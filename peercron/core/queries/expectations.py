@@ -34,7 +34,7 @@ def broken_expectations(state: ClusterState, job: Job, now_ms: int) -> Iterator[
 
 
 def late_flow(state: ClusterState, job: Job, now_ms: int) -> Flow | None:
-    """Return a flow of the job that has taken longer than `flow.within`. None: there is none.
+    """Return a flow of the job that has taken longer than `flow.within`, or None if there is none.
 
     This considers only the live flows and the last ended flow.
     """
@@ -48,7 +48,7 @@ def late_flow(state: ClusterState, job: Job, now_ms: int) -> Flow | None:
 
 
 def duration_of_flow(state: ClusterState, flow: Flow, now_ms: int) -> int:
-    """Return how long a flow took, or has taken so far. 0: the flow has not started."""
+    """Return how long a flow took, or has taken so far. Return 0 if the flow has not started."""
     started_ms = start_of_flow(state, flow)
     return (flow.ended_ms or now_ms) - started_ms if started_ms is not None else 0
 
@@ -70,9 +70,9 @@ def _lacks_success(state: ClusterState, job: Job, now_ms: int) -> bool:
         return False
     if len(recent) < len(state.ledger.get(job.uid, ())) or not recent:
         return True
-    # The ledger keeps only the newest entries, and here all of them are from the period. So an earlier success in the
-    # period may have been dropped. There was certainly none in two cases: no run ended in the period, or the problem
-    # "failed" of the job was open during the whole period. A success would have closed this problem.
+    # The ledger keeps only the newest entries, and all of them are newer than `since_ms`. So it may have dropped a
+    # success that was also after `since_ms`. Report a lack of success only if it is certain: either no run has ended
+    # since then, or the job's "failed" problem has been open ever since (a success would have closed it).
     last = last_ended_run(state, job.uid)
     failing = state.problems.get(f"{ProblemKind.FAILED} {job.key}")
     if last is None or (last.finished_ms is not None and last.finished_ms < since_ms):

@@ -11,7 +11,7 @@ from peercron.core.reasons import coded
 
 
 def health_problem(state: ClusterState, definition: Definition, member: Member) -> str:
-    """Return the reason why the node is not healthy for the job. Empty: the node is healthy.
+    """Return why the node is not healthy for the job, or "" if it is healthy.
 
     A node is healthy only after each check has its first result.
     """
@@ -22,7 +22,7 @@ def health_problem(state: ClusterState, definition: Definition, member: Member) 
 
 
 def check_problem(state: ClusterState, job_uid: str, check: Check, member: Member) -> str:
-    """Return the reason why a check of the node does not pass. Empty: the check passes."""
+    """Return why the node does not pass the check, or "" if it passes."""
     results = results_of(state, job_uid, check, member.info.id)
     if not results:
         return coded("check_pending", check.name, member.info.name)

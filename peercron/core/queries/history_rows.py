@@ -65,10 +65,11 @@ def known_rows(
 ) -> tuple[list[HistoryRow], bool]:
     """Return a job's rows for the runs and slots that ended between two instants.
 
-    Also return whether the rows are complete. They are incomplete if the ledger has dropped entries of this time, or if
-    a run is not kept in full. Another thread may call this function, because it only reads frozen rows.
+    Also return whether the rows are complete. They are incomplete if the ledger has dropped entries of this period, or
+    if a run's details were dropped and only its ledger entry is left. Another thread may call this function, because it
+    only reads immutable rows.
 
-    `kept`: how many ledger entries a job can have.
+    `kept`: the maximum number of ledger entries per job.
     """
     packed = packed_since(state, job_uid, since_ms)
     is_whole = not packed or len(packed) < kept or len(packed) < len(state.ledger.get(job_uid, ()))

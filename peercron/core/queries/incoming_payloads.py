@@ -14,8 +14,9 @@ _WITHOUT_BODY = ("GET", "HEAD")
 
 
 def payload_of(state: ClusterState, run: Run) -> Payload | None:
-    """Return the payload of the webhook call that started a run. A shard has the payload of its parent run. None: there
-    is no payload, or it was dropped.
+    """Return the payload of the webhook call that started a run, or None if there is none or it was dropped.
+
+    A shard has the payload of its parent run.
     """
     return state.payloads.get(run.parent or run.id)
 
@@ -31,7 +32,10 @@ def event_variables(payload: Payload) -> dict[str, str]:
 
 
 def with_payload(task: Task, payload: Payload) -> Task:
-    """Return the task. If this is an HTTP call that could have a body but has none, the payload becomes the body."""
+    """Return the task with the payload as its HTTP body.
+
+    Return the task unchanged if it is not an HTTP call, already has a body, or uses GET or HEAD.
+    """
     if not isinstance(task, HttpTask) or task.body or task.method.upper() in _WITHOUT_BODY:
         return task
     has_type = any(name.lower() == "content-type" for name, _ in task.headers)

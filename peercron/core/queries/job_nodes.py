@@ -19,7 +19,8 @@ def slice_nodes(state: ClusterState, definition: Definition) -> tuple[str, ...]:
     """Return the nodes that own the slices of a job. Call this only if `is_leaderless` is true for the job.
 
     These are the nodes of the job's roster, except nodes that were removed from the cluster. A node that has not joined
-    yet owns slices too. If all nodes were removed, return the whole roster, so that the ledger says why nothing ran.
+    yet owns slices too. If all nodes were removed, they keep their slices, so that the ledger still records why each
+    slot did not run.
     """
     names = roster(state, definition)
     gone = set(state.former_names.values()) - {seat.name for seat in state.seats.values()}
@@ -27,7 +28,7 @@ def slice_nodes(state: ClusterState, definition: Definition) -> tuple[str, ...]:
 
 
 def owner(state: ClusterState, job: Job, slot_ms: int) -> str:
-    """Return the node that owns the slot in mode slice, online or not. Empty: no node owns it."""
+    """Return the node that owns the slot in mode slice, even if it is offline. Return "" if no node owns it."""
     if is_leaderless(job.definition):
         found = slice_at(state.slices[job.uid].shares, slot_ms)
         return found.owner if found is not None else ""

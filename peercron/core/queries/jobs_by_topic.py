@@ -1,4 +1,4 @@
-"""Topics: names under which the state lists jobs, so that no search through all jobs is needed.
+"""Topics: the keys of an index of jobs in the state. The index avoids a search through all jobs.
 
 Most topics name a key, an event or a queue that can start jobs. The topics CHECKED and EXPECTING are for jobs that
 nodes must watch.

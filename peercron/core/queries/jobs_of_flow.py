@@ -29,8 +29,8 @@ def first_job(state: ClusterState, key: str) -> str:
 def is_step(state: ClusterState, start: str, key: str) -> bool:
     """Return whether the job `key` is a step of the flow that began with the job `start`.
 
-    Call this only for a job that comes after another step of the flow. If it also comes after jobs of other flows, it
-    is not a step, but begins flows of its own. If the job `start` was deleted, the flow gets no further steps.
+    Call this only if `key` comes after a step of this flow. If `key` also comes after jobs of other flows, the result
+    is False, because such a job begins flows of its own. The result is also False if the job `start` was deleted.
     """
     return start in state.job_uids and first_job(state, key) == first_job(state, start)
 

@@ -12,9 +12,9 @@ from peercron.core.model.locks import Claim, Lock, LockKind, Waiter, has_room
 from peercron.core.model.runs import Run
 from peercron.core.reasons import coded
 
-#: The id of a grant, a waiter or a lease is the index of the command that created it. If one command creates two of
-#: them, both have the same id. From this feature level on, members tell the two apart. In older levels, every member
-#: confuses them as release 0.2.0 does, so that all members have the same state.
+#: The id of a grant, a waiter or a lease is the log index of the command that created it. If one command creates two of
+#: them, both have the same id. From this feature level on, members do not mistake one for the other. In older levels,
+#: they deliberately repeat this mistake of release 0.2.0, so that all members have the same state.
 DISTINCT_LEVEL: Final = 3
 #: From this feature level on, the first run in the queue of a free lock leaves the queue if no node can take the run.
 #: In older levels, such a run blocks the lock.
@@ -22,19 +22,19 @@ BLOCKED_LEVEL: Final = 3
 
 
 def first_waiter(state: ClusterState, key: str) -> tuple[int, Waiter] | None:
-    """Return the id and the row of the first waiter for the lock. None: the queue is empty."""
+    """Return the id and the row of the first waiter for the lock, or None if the queue is empty."""
     return next(iter(state.lock_waiters.get(key, {}).items()), None)
 
 
 def can_grant(state: ClusterState, key: str, lock: Lock, claim: Claim) -> bool:
-    """Return whether the lock has room for the claim beside the current grants."""
+    """Return whether the lock can be granted to the claim in addition to its current holders."""
     return has_room(lock, state.lock_grants.get(key, {}).values(), state.now_ms, shared=claim.shared)
 
 
 def grant_due_ms(state: ClusterState, key: str) -> int | None:
     """Return when the next GrantLock command is due for this lock: 0 for now, or an instant.
 
-    None: no command is due before the lock or its queue changes.
+    Return None if no command is due before the lock or its queue changes.
     """
     first = first_waiter(state, key)
     if first is not None and not first[1].is_run and can_grant(state, key, state.locks[key], first[1].claim):
@@ -64,12 +64,12 @@ def grantable(state: ClusterState, key: str, most: int) -> int:
 
 
 def claim_of(run: Run, token: int = 0, delay_ms: int = 0) -> Claim:
-    """Return the claim of a run on its job's lock. `token`: the token of the run's attempt. 0: the run still waits."""
+    """Return the claim of a run on its job's lock. `token` is that of the run's attempt, or 0 while the run waits."""
     return Claim(f"run {run.id}", 0, f"run {run.id}", delay_ms=delay_ms, run_id=run.id, attempt=token)
 
 
 def lock_taken(state: ClusterState, job: Job, run: Run) -> str:
-    """Return the reason why the run must wait for its job's lock. Empty: the run need not wait."""
+    """Return why the run must wait for its job's lock, or "" if it need not wait."""
     key = job.definition.lock
     if not key:
         return ""
@@ -83,7 +83,7 @@ def lock_taken(state: ClusterState, job: Job, run: Run) -> str:
 
 
 def waiter_id_of(state: ClusterState, job: Job, run: Run) -> int:
-    """Return the id under which the run waits in the queue of its job's lock. 0: the run is not in the queue."""
+    """Return the id under which the run waits in the queue of its job's lock, or 0 if it is not in the queue."""
     id_ = state.lock_requests.get(job.definition.lock, {}).get(f"run {run.id}", 0)
     return id_ if id_ in state.lock_waiters.get(job.definition.lock, {}) else 0
 
@@ -91,8 +91,8 @@ def waiter_id_of(state: ClusterState, job: Job, run: Run) -> int:
 def can_queue(state: ClusterState, job: Job) -> bool:
     """Return whether the command that is being applied can add a waiter to the queue of the job's lock.
 
-    A waiter and a grant get the index of the command as their number. So a command can add only one of them to each
-    lock. If a run cannot join the queue now, a later PlaceRun adds it.
+    The id of a waiter or a grant is the log index of the command that creates it. So one command can add only one
+    waiter or one grant to each lock. If a run cannot join the queue now, a later PlaceRun adds the run.
     """
     key = job.definition.lock
     waiters = state.lock_waiters.get(key, {})

@@ -17,8 +17,9 @@ WINDOW_DEFAULT_MS = 3_600_000
 class Gap:
     """A gap: a time in which nobody handled the slots of a job, for example because there was no leader.
 
-    One Fire command cannot list all slots of a long gap, so several commands do. The numbers below tell one command
-    about the others. So the misfire policy chooses the same slots as if one command had listed them all.
+    One Fire command cannot list all slots of a long gap, so several commands do. The fields below count the slots of
+    the gap's other commands. With them, the misfire policy chooses the same slots as if one command had listed the
+    whole gap.
     """
 
     #: Number of slots that earlier commands have listed.

@@ -27,7 +27,7 @@ class Decision(NamedTuple):
 
 
 def decide(require: Require, step: Step | None, before: Mapping[str, Step], awaited: int) -> Decision | None:
-    """Decide whether a step runs or is skipped. None: the decision must wait until another earlier step ends.
+    """Decide whether a step runs or is skipped. Return None if more of the earlier steps must end first.
 
     After its first run, a step runs again only if each earlier step has run again. With require = any_succeeded, one
     further success is enough.
@@ -59,8 +59,8 @@ def decide(require: Require, step: Step | None, before: Mapping[str, Step], awai
 def new_ends(require: Require, step: Step | None, before: Mapping[str, Step]) -> dict[str, Step]:
     """Return the earlier steps that have ended, and whose outcomes this step has not used yet.
 
-    A step uses the outcomes of earlier steps when it runs or is skipped. After that, only further outcomes of the same
-    jobs count. With require = any_succeeded, those of other jobs count too.
+    A step uses the outcomes of earlier steps when it runs or is skipped. After that, only newer outcomes of the jobs
+    that it has used are returned. With require = any_succeeded, outcomes of the other earlier jobs are returned too.
     """
     ended = {key: end for key, end in before.items() if end.ended_ms}
     if step is None:
@@ -107,8 +107,9 @@ def steps_to_retry(state: ClusterState, known: KnownFlow, start: str = "") -> li
 
 
 def _unmet(require: Require, ends: Mapping[str, Step]) -> str:
-    """Return a reason that names the unsuccessful steps, and says why the first skipped step was skipped. Empty: all
-    steps have succeeded.
+    """Return a reason that names the unsuccessful steps, and says why the first skipped step was skipped.
+
+    Return "" if all steps have succeeded.
     """
     unsuccessful = {key: end for key, end in ends.items() if end.state is not RunState.SUCCEEDED}
     if not unsuccessful:
@@ -121,7 +122,7 @@ def _unmet(require: Require, ends: Mapping[str, Step]) -> str:
 
 
 def origin(reason: str) -> str:
-    """Return why the first step in a chain of skipped steps was skipped. `reason`: that of any step in the chain."""
+    """Return why the first step in a chain of skipped steps was skipped, given the `reason` of any step in it."""
     parts = parts_of(reason)
     if parts[:1] == ["upstream"]:
         return parts[1]

@@ -40,7 +40,7 @@ def _unpack_step(run_id: str, after: list[str], state: str, *rest: Any) -> Step:
 
 
 def find_flow(state: ClusterState, flow_id: str) -> KnownFlow | None:
-    """Return a flow that is live or still kept. None: the flow is unknown or was dropped."""
+    """Return a flow that is live or still kept, or None if the flow is unknown or was dropped."""
     if flow_id in state.flows:
         return KnownFlow(state.flows[flow_id], state.flow_steps.get(flow_id, {}))
     start = dumps([flow_id], ensure_ascii=False)[:-1].encode("utf-8", "surrogatepass") + b","
@@ -57,7 +57,7 @@ def flows_of(state: ClusterState, job_uid: str) -> Iterator[KnownFlow]:
 
 
 def start_of_flow(state: ClusterState, flow: Flow) -> int | None:
-    """Return when the first run of a flow started. None: the run has not started.
+    """Return when the first run of a flow started, or None if it has not started yet.
 
     If the run has been dropped, return when the flow was created.
     """
@@ -66,16 +66,16 @@ def start_of_flow(state: ClusterState, flow: Flow) -> int | None:
 
 
 def start_of_run(state: ClusterState, run: Run) -> int | None:
-    """Return when the first attempt of a run was granted. None: no attempt was granted yet."""
+    """Return when the first attempt of a run was granted, or None if no attempt was granted yet."""
     return min((attempt.assigned_ms for attempt in attempts_of(state, run)), default=None)
 
 
 class FlowPlace(NamedTuple):
-    """The place of a flow in the list of all flows, which is in order of creation."""
+    """The sort key of a flow in the list of all flows, which is in order of creation."""
 
     created_ms: int
-    #: Length of the id. A backfill creates many flows at one instant, and their ids end with ascending numbers. The
-    #: length puts "-10" after "-9".
+    #: Length of the id. A backfill creates many flows at one instant, and their ids end with ascending numbers.
+    #: Comparing the lengths first sorts an id that ends with "-10" after one that ends with "-9".
     length: int
     flow_id: str
 
@@ -97,7 +97,7 @@ def _place(packed: bytes) -> FlowPlace:
 
 
 def flow_of_slot(state: ClusterState, job: Job, run_id: str) -> str:
-    """Return the id of the flow to which a run of the job belongs. Empty: no flow was found.
+    """Return the id of the flow to which a run of the job belongs, or "" if no flow is found.
 
     Finds the flow even if the run has been dropped, or if `run_id` is the id of a slot that got no run. If the job has
     run again in the same flow, only its newest run there is found.

@@ -47,8 +47,8 @@ def _json(value: Any) -> str:
 def _fields_of(row: Shard | Attempt) -> list[Any]:
     """Return the fields of a shard or an attempt.
 
-    The bytes must be the same as on members of release 0.2.0. These members always write all fields that they know, so
-    these fields are never left out. Newer fields at the end of the row are left out if they have their default values.
+    The packed bytes must be the same as on members that run release 0.2.0. That release writes every field that it
+    knows, so those fields are always returned. Newer fields at the end are left out if they have their default values.
     """
     values = [getattr(row, field.name) for field in fields(row)]
     for default in reversed(_unknown_to_0_2()) if isinstance(row, Attempt) else ():
@@ -160,7 +160,7 @@ def _prefix(run_id: str) -> bytes:
 
 
 def _name_unless_slot(run_id: str, slot_ms: int) -> str:
-    """Return the part of a run's id after the slash. Empty: this part is the slot, which is packed anyway."""
+    """Return the part of a run's id after the slash, or "" if it equals `slot_ms`, which is packed separately."""
     name = run_id.partition("/")[2]
     return "" if name == str(slot_ms) else name
 

@@ -39,16 +39,16 @@ def queue_index(state: ClusterState, key: str) -> QueueIndex:
 
 
 def posted_run(state: ClusterState, queue_key: str, item: Item) -> Run | None:
-    """Return the live run for which mode queue has created this item. None: the item was not created for a live run."""
+    """Return the live run that this item stands for in mode queue, or None if there is no such run."""
     run = state.runs.get(item.key) if item.key else None
     return run if run is not None and run.posted == queue_key else None
 
 
 def run_to_continue(state: ClusterState, job_uid: str, queue_key: str, item: Item) -> Run | None:
-    """Return the existing run that processes the item when this job receives it. None: the item needs a new run.
+    """Return the existing run that processes the item when this job receives it, or None if a new run is needed.
 
     In mode queue, each run has its own item in the queue. The run continues when its job receives this item. There is
-    one exception: the process of the run has returned the item to the queue, but still runs. Then the item needs a new
+    one exception: if the run's process has returned the item to the queue but is still running, the item needs a new
     run.
     """
     run = posted_run(state, queue_key, item)
@@ -74,7 +74,7 @@ def payload_of(run: Run) -> bytes:
 
 
 def item_of(state: ClusterState, run: Run) -> dict[str, Any]:
-    """Return the queue and the id of the item that belongs to a run. Empty: the run has no item.
+    """Return the queue and the id of the item that belongs to a run, or {} if the run has no item.
 
     The run processes this item, or waits until its job receives the item.
     """
@@ -87,7 +87,7 @@ def item_of(state: ClusterState, run: Run) -> dict[str, Any]:
 
 
 def item_facts(state: ClusterState, run: Run) -> dict[str, Any]:
-    """Return the item that a run processes, as keyword arguments for a job class. Empty: the run processes no item."""
+    """Return the item that a run processes, as keyword arguments for a job class, or {} if there is no item."""
     delivery = state.deliveries.get(run.delivery)
     if delivery is None:
         return {}
@@ -98,8 +98,8 @@ def item_facts(state: ClusterState, run: Run) -> dict[str, Any]:
 def with_item(state: ClusterState, run: Run, task: Task) -> tuple[Task, dict[str, str]]:
     """Return the task and the variables that give a run its queue item. If there is no item, there are no variables.
 
-    PEERCRON_ITEM has a JSON payload, and PEERCRON_ITEM_BASE64 has a binary one. If the payload is too long for a
-    variable, the run can read it from GET /v1/queues/{namespace}/{name}/items/{id}.
+    A JSON payload goes into PEERCRON_ITEM, and a binary one into PEERCRON_ITEM_BASE64. If the payload is too long for a
+    variable, neither is set. The run can then read it from GET /v1/queues/{namespace}/{name}/items/{id}.
 
     An HTTP task gets neither of these two variables. If the task has no body, the payload becomes the body.
     """
@@ -131,7 +131,7 @@ def _with_body(task: HttpTask, item: Item) -> HttpTask:
 
 
 def flaw_of_queue(definition: Definition) -> str:
-    """Return the first problem with the queue settings of a job, as a reason code. Empty: there is no problem."""
+    """Return the first problem with the queue settings of a job, as a reason code, or "" if there is none."""
     key = definition.queue
     if not key:
         return coded("queue_missing") if definition.mode is Mode.QUEUE else ""

@@ -21,10 +21,10 @@ FAILURES = frozenset({AttemptState.FAILED, AttemptState.TIMED_OUT})
 #: is fast. After the second, the pause is at most LOST_BASE_MS. Each further one doubles this limit, up to LOST_CAP_MS.
 LOST_BASE_MS = 1_000
 LOST_CAP_MS = 60_000
-#: UNSTARTED_FREE applies from this feature level on.
+#: From this feature level on, attempts that are lost before they start count less: see UNSTARTED_FREE.
 UNSTARTED_LEVEL = 3
-#: If an attempt is lost before it starts, the next pause is not doubled. This holds for at most this many losses of a
-#: run. After more of them, the node or the cluster probably has a lasting problem.
+#: If an attempt is lost before it starts, the next pause is not doubled. This exception applies to at most this many
+#: losses of a run. Further losses double the pause, because the node or the cluster probably has a lasting problem.
 UNSTARTED_FREE = 6
 
 
@@ -82,10 +82,10 @@ def pause_after_loss_ms(run: Run, level: int) -> int:
 
 
 def node_awaited_until_ms(shard: Run, now_ms: int) -> int:
-    """Return the end of the pause in which a lost shard waits for its node. 0: the shard does not wait any longer.
+    """Return the end of the current pause in which a lost shard waits for its node, or 0 if the shard does not wait.
 
-    The shard waits through the job's remaining retry pauses. At the end of each pause, the shard runs again if its node
-    is back.
+    The shard waits through one pause for each retry that it has left. At the end of each pause, the shard runs again if
+    its node is back.
     """
     assert shard.definition is not None, "a shard has a definition from its creation on"
     last = shard.attempts[-1] if shard.attempts else None
@@ -101,7 +101,7 @@ def node_awaited_until_ms(shard: Run, now_ms: int) -> int:
 
 
 def jittered_start_ms(job: Job, slot_ms: int) -> int:
-    """Return the slot plus its delay by jitter. 0: the job has no jitter.
+    """Return the time of the slot plus a jitter delay, or 0 if the job has no jitter.
 
     The delay depends only on the job and the slot.
     """
@@ -121,7 +121,7 @@ def _wanted_since_ms(run: Run) -> int:
 
 
 def start_delay(state: ClusterState, job: Job, run: Run) -> str:
-    """Return the reason why the run must not start yet: a retry pause or the job's jitter. Empty: the run may start."""
+    """Return why the run must not start yet (a retry pause or the job's jitter), or "" if it may start."""
     if state.now_ms >= run.not_before_ms:
         return ""
     return run.reason if run.attempts else coded("jitter", run.not_before_ms - _wanted_since_ms(run))

@@ -14,7 +14,7 @@ from peercron.core.queries.packed_runs import decided_ms_of, packed_rows_of, unp
 
 
 def find_run(state: ClusterState, run_id: str) -> Run | None:
-    """Return a live run, or an ended run that is still kept in full. None: the run is unknown or was dropped."""
+    """Return a live run, or an ended run that is still kept in full. Return None if it is unknown or was dropped."""
     run = state.runs.get(run_id)
     if run is not None:
         return run
@@ -26,7 +26,7 @@ def find_run(state: ClusterState, run_id: str) -> Run | None:
 
 
 def _ended_shard(parent: Run | None, n: str) -> Run | None:
-    """Return the ended shard with this number as a run. None: the shard has not ended, or does not exist."""
+    """Return the ended shard with this number as a run, or None if the shard is still live or does not exist."""
     if parent is None:
         return None
     return next((run_of_shard(parent, shard) for shard in parent.ended if str(shard.n) == n), None)
@@ -59,7 +59,7 @@ def attempts_of(state: ClusterState, run: Run) -> tuple[Attempt, ...]:
 
 
 def find_entry(state: ClusterState, run_id: str) -> LedgerEntry | None:
-    """Return the ledger entry of a run, or of a slot that got no run. None: there is no such entry."""
+    """Return the ledger entry of a run, or of a slot that got no run. Return None if there is no such entry."""
     uid = run_id.partition("/")[0]
     entries = (unpack_entry(uid, packed) for packed in packed_rows_of(state.ledger, run_id))
     return next((entry for entry in entries if entry.run_id == run_id), None)
@@ -78,14 +78,14 @@ def entries_of(state: ClusterState, job_uid: str) -> Iterator[LedgerEntry]:
 
 
 def last_ended_run(state: ClusterState, job_uid: str) -> Run | None:
-    """Return the last ended run of the job. None: no run has ended."""
+    """Return the last ended run of the job, or None if no run has ended."""
     return next(_unpacked_runs(state, job_uid, reversed(state.ended_runs.get(job_uid, ()))), None)
 
 
 def duration_of_last_run(state: ClusterState, job_uid: str) -> int | None:
     """Return how long the job's last ended run took with its retries, in ms.
 
-    None: no run has ended, or the last one never started.
+    Return None if no run has ended, or if the last one never started.
     """
     run = last_ended_run(state, job_uid)
     if run is None or run.finished_ms is None:
@@ -96,7 +96,7 @@ def duration_of_last_run(state: ClusterState, job_uid: str) -> int | None:
 
 
 def last_entry(state: ClusterState, job_uid: str) -> LedgerEntry | None:
-    """Return the newest ledger entry of the job. None: the job has no entry."""
+    """Return the newest ledger entry of the job, or None if the job has no entry."""
     entries = state.ledger.get(job_uid)
     return unpack_entry(job_uid, entries[-1]) if entries else None
 
@@ -112,12 +112,12 @@ OLDER = -1
 
 
 class Place(NamedTuple):
-    """The place of a run in the list of all runs.
+    """The position of a run in the list of all runs, used as a pagination cursor.
 
     A client that reads the list in pages can continue after a place, even if runs were created or dropped meanwhile.
     """
 
-    #: How many runs were created before this one. OLDER: it is not among the newest RECENT_RUNS_KEPT runs.
+    #: How many runs were created before this one, or OLDER if this run is not among the newest RECENT_RUNS_KEPT runs.
     number: int
     created_ms: int
     run_id: str
@@ -126,8 +126,8 @@ class Place(NamedTuple):
 def recent_runs(state: ClusterState) -> Iterator[Run]:
     """Yield all live runs and the recent ended runs, the newest first.
 
-    A run is recent if it is among the newest RECENT_RUNS_KEPT runs of the cluster. If its job no longer keeps it in
-    full, it is left out. The state may change while the caller reads the runs.
+    A run is recent if it is among the newest RECENT_RUNS_KEPT runs of the cluster. An ended run is left out if only its
+    ledger entry remains. The state may change while the caller reads the runs.
     """
     return (run for _, run in placed_runs(state))
 

@@ -11,14 +11,16 @@ from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.reasons import coded
 from peercron.core.schedule.slice_mode import INSTANT_NEVER
 
-#: From this feature level on, a slot in a pause of the cluster says so. Release 0.2.0 always names the job.
+#: From this feature level on, a slot that is skipped while the cluster is paused gets the reason "cluster_paused".
+#: Release 0.2.0 always records "job_paused".
 CLUSTER_PAUSE_LEVEL: Final = 3
 
 
 def cluster_pause_after_ms(state: ClusterState, job: Job) -> int:
-    """Return the instant after which only a pause of the cluster skips the job's slots. INSTANT_NEVER: there is none.
+    """Return the instant after which the job's slots are skipped because the cluster is paused, not the job.
 
-    If both the job and the cluster are paused, the job's pause counts, as it does in the other modes.
+    Return INSTANT_NEVER if there is no such instant. While both are paused, the job's pause is given as the reason, as
+    in the other modes.
     """
     own_ends_ms = (job.pause_end_ms or INSTANT_NEVER) if job.paused else state.cursors[job.uid].paused_through_ms
     is_longer = state.paused or state.paused_through_ms > own_ends_ms

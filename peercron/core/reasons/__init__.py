@@ -75,13 +75,13 @@ def words(text: str) -> str:
 
 
 def code_of(text: str) -> str:
-    """Return the code of a reason. Empty: the reason is free text."""
+    """Return the code of a reason, or "" if the reason is free text."""
     found = _parsed(text)
     return "" if found is None else found[0]
 
 
 def first_code(text: str) -> str:
-    """Return the code of a reason. If the reason joins several, return the code of the first. Empty: free text."""
+    """Return the code of a reason, or "" for free text. For joined reasons, return the code of the first one."""
     found: Any = _parsed(text) or ""
     while isinstance(found, list):
         found = found[1] if found[0] in JOINED and isinstance(found[1], list) else found[0]
@@ -89,7 +89,7 @@ def first_code(text: str) -> str:
 
 
 def parts_of(text: str) -> list[str]:
-    """Return the code of a reason, followed by its arguments. Empty: the reason is free text.
+    """Return the code of a reason, followed by its arguments. Return [] if the reason is free text.
 
     An argument can be a coded reason itself.
     """
@@ -177,7 +177,7 @@ def _json_of_other(part: Any) -> str:
 
 
 def _parsed(text: str | int) -> list[Any] | None:
-    """Return the code and the arguments of a reason. None: the reason is free text."""
+    """Return the code and the arguments of a reason, or None if the reason is free text."""
     if not (isinstance(text, str) and text.startswith(MARK)):
         return None
     try:
@@ -226,5 +226,5 @@ def _level_2_text(text: Coded) -> str:
 
 @cache
 def _level_2_template(code: str) -> str:
-    """Return the sentence of release 0.2.0 for `str.format`. That release writes the plural after every number."""
+    """Return the sentence of release 0.2.0 for `str.format`. That release always uses the plural, even after 1."""
     return LEVEL_2_TEXTS.get(code) or _COUNTED.sub(r"{\1} \2", TEXTS[code])

@@ -1,8 +1,8 @@
 """Reconciler: compare the attempts in the state with those that run on this node, and return the difference.
 
 The difference is computed from scratch each time (level-triggered), so a restart, a snapshot or a missed event needs no
-special case. An instruction is repeated until its effect shows in `state` or in `running`. So the caller must remember
-which instructions it is carrying out.
+special case. `decide` returns an instruction again and again until its effect shows in `state` or in `running`. So the
+caller must remember which instructions it is already carrying out.
 """
 
 from __future__ import annotations

@@ -26,14 +26,14 @@ from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, Slice, T
 @dataclass(frozen=True, slots=True)
 class SlicePlan:
     """The data that a node needs to fire the slots of one job without the leader. The node keeps this data on disk,
-    beside the state.
+    separately from the replicated state.
     """
 
     job: Job
     cursor: Cursor
     slices: Slices
-    #: `job` and `cursor` include the pauses of the cluster. Paused slots after this instant lie in such a pause, and
-    #: not in a pause of the job itself.
+    #: `job` and `cursor` do not distinguish a pause of the cluster from a pause of the job. This instant does: a paused
+    #: slot after it is skipped because of the cluster's pause, an earlier one because of the job's.
     cluster_pause_after_ms: int = INSTANT_NEVER
 
     def own(self, node: str) -> NodeSlots:
@@ -58,7 +58,7 @@ class LocalNode:
     now_ms: int
     #: When the node started. Undecided slots up to this instant became due while the node was down.
     down_through_ms: int = 0
-    #: Reason why the node must not start any slot now. Empty: it may.
+    #: Why the node must not start any slot now, or "" if it may start slots.
     doubt: str = ""
     #: Number of the job's live attempts on this node.
     alive: int = 0
@@ -68,7 +68,7 @@ class LocalNode:
 
 
 def plan_of(state: ClusterState, uid: str) -> SlicePlan | None:
-    """Return what a node needs to fire the job's slots. None: the job was deleted, or the leader fires its slots."""
+    """Return what a node needs to fire the job's slots, or None if the job was deleted or is fired by the leader."""
     job = state.jobs.get(uid)
     if job is None or not is_leaderless(job.definition):
         return None
@@ -80,7 +80,7 @@ def plan_of(state: ClusterState, uid: str) -> SlicePlan | None:
 
 
 def local_ineligibility(state: ClusterState, plan: SlicePlan, name: str) -> str:
-    """Return why this node cannot run the job, according to the state on this node. Empty: no reason is known."""
+    """Return why this node cannot run the job, according to its copy of the state, or "" if no reason is known."""
     if state.stage is not None and state.stage.ending:
         return coded("restoring")
     member = next((member for member in state.members.values() if member.info.name == name), None)
@@ -119,7 +119,7 @@ def decide(plan: SlicePlan, slots: Sequence[int], node: LocalNode) -> list[Slice
 
 
 def guard_band_conflict(shares: Sequence[Share], slot_ms: int) -> str:
-    """Return the reason why a future slot will be missed even if its node is online. Empty: there is none.
+    """Return a reason if a future slot is too close to the end of its slice to run, or else "".
 
     >>> guard_band_conflict((Share(0, 10_000, ("a", "b")),), 18_000)
     'only 2000 ms of the slice will be left, and nothing runs in the last 2500 ms (the guard band)'
@@ -132,7 +132,7 @@ def guard_band_conflict(shares: Sequence[Share], slot_ms: int) -> str:
 
 
 def _refusal(slot_ms: int, node: LocalNode) -> str:
-    """Return the reason why the node refuses this slot. Empty: the node does not refuse it.
+    """Return why the node refuses this slot, or "" if it accepts the slot.
 
     If the node refused the slot when it became due, the slot stays refused.
     """

@@ -35,7 +35,7 @@ DAYS_KEPT = 4_096
 
 
 def flaw_of_rule(rule: str) -> str:
-    """Return the problem of an invalid rule. Empty: the rule is valid.
+    """Return why the rule is invalid, or "" if it is valid.
 
     >>> from peercron.core.reasons import words
     >>> words(flaw_of_rule("2026-02-30")).partition(" (")[0]
@@ -56,7 +56,10 @@ def flaw_of_rule(rule: str) -> str:
 
 
 def flaw_of_calendars(definition: Definition) -> str:
-    """Return the first problem in the calendars of a job. Empty: none. Does not check whether the calendars exist."""
+    """Return the first problem in the calendars of a job, or "" if there is none.
+
+    This does not check whether the calendars exist.
+    """
     names = (*definition.include, *definition.exclude)
     if len(names) > CALENDARS_PER_JOB_MAX or len(set(names)) < len(names):
         return coded("calendars_too_many", CALENDARS_PER_JOB_MAX)

@@ -42,7 +42,8 @@ EVERY_DAY = "0 0 * * *"
 class ExpressionError(ValueError):
     """The cron expression is invalid. The message is `problem`, followed by `advice`.
 
-    `advice` says what is accepted. Callers can replace it with better advice. Empty: `problem` already has advice.
+    `advice` says what is accepted, and callers can replace it with a better hint. It is empty if `problem` already says
+    what to do.
     """
 
     def __init__(self, problem: str, advice: str = "") -> None:
@@ -59,14 +60,13 @@ class Field:
     low: int
     high: int
     size: int
-    #: The largest number that `H` without a step can become. For day-of-month it is 28, because every month has that
-    #: day.
+    #: The largest value of an `H` without a step. For day-of-month it is 28, because every month has that day.
     spread_high: int
     accepts: str
     names: tuple[str, ...] = ()
 
     def number(self, text: str) -> int | None:
-        """Return the value of a number or a name. None: the field has no such value."""
+        """Return the value of a number or a name, or None if the field has no such value."""
         if text in self.names:
             return self.low + self.names.index(text)
         if not text.isdecimal() or not self.low <= int(text) <= self.high:
@@ -95,7 +95,7 @@ Values = set[int | str]
 
 @dataclass(frozen=True, slots=True)
 class Expression:
-    """A parsed expression. `days` has croniter expressions. A day matches if it matches one of them."""
+    """A parsed expression. A day matches if it matches one of the croniter expressions in `days`."""
 
     times: TimesOfDay
     days: tuple[str, ...]
@@ -209,7 +209,7 @@ def _read_term(field: Field, term: _Column, pick: Pick) -> Values:
 
 
 def _special_day(field: Field, text: str) -> str | None:
-    """Return a special day in croniter's syntax. None: the text is something else."""
+    """Translate a special day (`L`, `LW`, `5L`, `FRI#2`) into croniter's syntax. Return None for any other text."""
     if field is DAY_OF_MONTH and text == "L":
         return "L"
     if field is DAY_OF_MONTH and text == "LW":
@@ -273,8 +273,8 @@ def _refusal(field: Field, term: _Column, why: str = "") -> ExpressionError:
 def _calendars(days: Values, months: Values, weekdays: Values, *, both: bool) -> tuple[str, ...]:
     """Return croniter expressions for the matching days. A day matches if it matches one of them.
 
-    croniter wants a day to match both the day of the month and the weekday. `both`: True if the cron expression of the
-    job means the same. False: one of the two is enough.
+    `both` is True if a day must match both `days` and `weekdays`, and False if one of the two is enough. croniter is
+    set up to require both, so in the second case `days` and `weekdays` get separate expressions.
 
     croniter accepts only one kind of value in a field: numbers, `31W`, or values like `1#2`. So each kind gets an
     expression of its own.
@@ -297,7 +297,7 @@ def _by_kind(values: Values, *, full: int) -> list[str]:
 
 
 def _listed(values: Values, *, full: int) -> str:
-    """Return the values as a list in croniter's syntax, or `*` if all numbers are there.
+    """Return the values as a list in croniter's syntax, or `*` if they include all `full` numbers of the field.
 
     >>> _listed({3, 1, "L"}, full=31)
     '1,3,L'

@@ -27,7 +27,7 @@ _YEAR = re.compile(r"\*|[12]\d{3}(?:[-,/]\d+)*")
 
 
 def translation(text: str) -> str:
-    """Return a hint that says what to write instead of an invalid expression. Empty: there is none.
+    """Return a hint that says what to write instead of an invalid expression, or "" if there is no hint.
 
     >>> translation("0 0 12 ? * 2-6")
     "it looks like Quartz; write '0 0 12 * * 1-5': at 12:00, on Monday to Friday"
@@ -74,7 +74,7 @@ def _candidates(word: str) -> Iterator[tuple[str, str]]:
 
 
 def _with_question_mark(fields: list[str]) -> Iterator[tuple[str, str]]:
-    """Translate fields with a `?`, which means "any day". Its place tells whether the fields start with the seconds."""
+    """Translate fields with a `?`, which means "any day". Its position shows whether the first field is seconds."""
     if len(fields) in (6, 7) and "?" in (fields[3], fields[5]):
         yield _quartz(fields)
     elif len(fields) == 6:

@@ -25,10 +25,10 @@ class LocalTimes(Protocol):
     """The local times that a cron expression matches. They are the same in every time zone."""
 
     def wall_after(self, above: int) -> int | None:
-        """Return the first match after a local time. None: no match follows."""
+        """Return the first match after a local time, or None if there is none."""
 
     def wall_through(self, below: int) -> int | None:
-        """Return the last match at or before a local time. None: no match precedes it."""
+        """Return the last match at or before a local time, or None if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class Slots:
     overlap: DstOverlap
 
     def first_after(self, after: int) -> int | None:
-        """Return the first slot strictly after an instant. None: no slot follows.
+        """Return the first slot strictly after an instant, or None if there is none.
 
         The search goes through the periods between clock changes, one after another.
         """
@@ -70,7 +70,7 @@ class Slots:
         return None
 
     def last_through(self, through: int) -> int | None:
-        """Return the last slot at or before an instant. None: no slot precedes it. The mirror of `first_after`."""
+        """Return the last slot at or before an instant, or None if there is none. This mirrors `first_after`."""
         if through < 0:
             return None
         here = min(through, LAST_S)

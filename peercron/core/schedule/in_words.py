@@ -45,11 +45,11 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def trigger_in_words(trigger: Trigger, uid: str = "") -> str:
-    """Return when a valid trigger fires. Empty: the trigger does not follow the clock.
+    """Describe in words when a valid trigger fires. Return "" if the trigger is not time-based.
 
-    The time zone of a cron expression is left out if all fields from the hour on are `*`.
+    The time zone of a cron expression is left out if its hour, day, month and weekday are all `*`.
 
-    `uid`: the uid of the job, which the `H` of a cron expression depends on. Empty: the job is new and has no uid yet.
+    `uid` is the job's uid, which decides the value of `H` in a cron expression. Pass "" for a job without a uid yet.
 
     >>> trigger_in_words(CronTrigger("0 2 * * *", "Europe/Berlin"))
     'at 02:00 (Europe/Berlin)'
@@ -78,7 +78,7 @@ def _trigger_in_words(trigger: Trigger, uid: str) -> str:
 
 
 def likely_mistake(trigger: Trigger) -> str:
-    """Return a warning if a valid trigger may fire at other times than the user expects. Empty: there is none.
+    """Return a warning if a valid trigger may fire at other times than the user expects, or else "".
 
     >>> likely_mistake(CronTrigger("* 2 * * *"))
     'the first field is the minute, so this runs every minute of that hour; to run once, write: 0 2 * * *'
@@ -250,7 +250,7 @@ def _joined(parts: Sequence[str]) -> str:
 
 
 def _duration(duration_ms: int) -> str:
-    """Return "minute", "5 minutes" or "1 hour 30 minutes", to stand after "every"."""
+    """Return the words that follow "every", such as "minute", "5 minutes" or "1 hour 30 minutes"."""
     parts = []
     for unit, unit_ms in _UNITS_MS:
         number, duration_ms = divmod(duration_ms, unit_ms)

@@ -12,13 +12,13 @@ _TIME: Final = re.compile(r"([01][0-9]|2[0-3]):([0-5][0-9])")
 
 
 def minute_of_day(text: str) -> int | None:
-    """Return a time of day like 07:00 in minutes since midnight. None: the text is not a time of day."""
+    """Return a time of day like 07:00 in minutes since midnight, or None if the text is not a time of day."""
     found = _TIME.fullmatch(text)
     return int(found[1]) * 60 + int(found[2]) if found is not None else None
 
 
 def quiet_minutes(text: str) -> tuple[int, int] | None:
-    """Return when hours like 22:00-07:00 start and end, in minutes since midnight. None: the text is not valid.
+    """Return the start and end of a range like 22:00-07:00 in minutes since midnight, or None if it is invalid.
 
     >>> quiet_minutes("22:00-07:00"), quiet_minutes("22-7")
     ((1320, 420), None)
@@ -44,7 +44,7 @@ def is_quiet(hours: str, timezone: str, now_ms: int) -> bool:
 
 
 def last_time_of_day(text: str, timezone: str, now_ms: int) -> int:
-    """Return the last instant up to `now_ms` with this time of day, in UTC ms. 0: the text is not a time of day.
+    """Return the last instant up to `now_ms` with this time of day, in UTC ms, or 0 if `text` is invalid.
 
     >>> last_time_of_day("07:00", "Europe/Berlin", 43_200_000)
     21600000

@@ -35,7 +35,7 @@ INSTANT_NEVER = 1 << 62
 
 
 class Slice(NamedTuple):
-    """The time from `begin_ms` until just before `end_ms`, and the node that owns it. Empty `owner`: there is none."""
+    """The time from `begin_ms` until just before `end_ms`, and the node that owns it ("" if no node does)."""
 
     owner: str
     begin_ms: int
@@ -50,7 +50,7 @@ class TimeLeft(NamedTuple):
 
 
 def slice_at(shares: Sequence[Share], slot_ms: int) -> Slice | None:
-    """Return the slice of an instant. None: the job had no slices yet.
+    """Return the slice that contains an instant, or None if the instant is before the job's first assignment.
 
     >>> slice_at((Share(0, 5_000, ("a", "b")),), 12_000)
     Slice(owner='a', begin_ms=10000, end_ms=15000)
@@ -66,9 +66,9 @@ def slice_at(shares: Sequence[Share], slot_ms: int) -> Slice | None:
 
 
 def time_left(slice_: Slice, now_ms: int, kill_grace_ms: int) -> TimeLeft | None:
-    """Return how long an attempt that starts now can run. None: too little of the slice is left.
+    """Return how long an attempt that starts now can run, or None if too little of the slice is left.
 
-    A grace period that is longer than a quarter of the remaining time is shortened to this quarter.
+    The grace period between SIGTERM and SIGKILL is `kill_grace_ms`, but at most a quarter of the remaining time.
 
     >>> time_left(Slice("a", 10_000, 20_000), 10_000, 1_000)
     TimeLeft(stop_ms=6500, kill_ms=7500)
@@ -98,7 +98,7 @@ class NodeSlots(NamedTuple):
     def next_after(self, after_ms: int, slots_max: int = SLICE_SLOTS_SEARCHED_MAX) -> tuple[int | None, int]:
         """Return the node's first slot after an instant, and the time up to which this function has searched.
 
-        Examines at most `slots_max` slots of all nodes.
+        Examines at most `slots_max` slots, including those of other nodes.
 
         If the slot is None, the caller can continue the search from that time. If the time is INSTANT_NEVER, the node
         has no more slots. Raises ScheduleError.
@@ -124,7 +124,8 @@ class NodeSlots(NamedTuple):
     def between(self, after_ms: int, through_ms: int, limit: int) -> tuple[int, ...]:
         """Return the node's last `limit` slots after one instant and up to another, in order. Raises ScheduleError.
 
-        Examines at most SLICE_SLOTS_SEARCHED_MAX slots of all nodes. Slots further back are not found.
+        Searches backwards, and examines at most SLICE_SLOTS_SEARCHED_MAX slots, including those of other nodes. If the
+        search reaches this limit, the node's older slots are missing from the result.
         """
         after_ms, found = max(after_ms, self.shares[0].since_ms), list[int]()
         for _ in range(SLICE_SLOTS_SEARCHED_MAX):
@@ -143,7 +144,10 @@ class NodeSlots(NamedTuple):
         return at is not None and at.owner == self.node
 
     def _turn_after(self, slot_ms: int) -> int | None:
-        """Return when the node's next slice or the next assignment begins, whichever is earlier. None: neither does."""
+        """Return when the node's next slice or the next assignment begins, whichever is earlier.
+
+        Return None if the node has no further slice and no further assignment follows.
+        """
         found = _share_at(self.shares, slot_ms)
         assert found is not None, "only slots after the start of the first assignment are examined"
         share, until_ms = found
@@ -165,7 +169,7 @@ class NodeSlots(NamedTuple):
 
 
 def rearranged(slices: Slices, slice_ms: int, nodes: tuple[str, ...], now_ms: int, keep: int) -> Slices:
-    """Return the job's assignments, so that the last one has this slice length and these nodes.
+    """Return the job's assignments, updated so that the last one has this slice length and these nodes.
 
     An assignment says which node owns which slice from some instant on. Assignments that begin later than
     SLICE_HANDOVER_MS from now are dropped. If the last one left has other nodes or another slice length, a new one is

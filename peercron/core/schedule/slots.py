@@ -1,8 +1,8 @@
 """Slots: when a trigger fires, in whole milliseconds of UTC since 1970.
 
-For cron, croniter finds the days, and the rules for clock changes below decide the instants on them. Local time is a
-sequence of periods with one offset each. A clock change joins two of them, and either skips some local time or repeats
-some.
+For a cron expression, croniter finds the matching days. The rules below then turn the local times on these days into
+instants. Local time is a sequence of periods with one UTC offset each. A clock change between two periods either skips
+some local times (a gap) or repeats some (an overlap).
 
 * `dst_gap = run_after`: skipped local times make one slot, at the first instant after the gap.
   `skip`: they make none.
@@ -68,7 +68,7 @@ class ScheduleError(ValueError):
 
 
 def check(trigger: Trigger) -> str | None:
-    """Return the problem of an invalid trigger, starting with the name of the field. None: the trigger is valid.
+    """Return why the trigger is invalid, or None if it is valid. The text starts with the name of the field.
 
     >>> check(CronTrigger("30 25 * * *")).partition(";")[0]
     "hour: '25' (column 4) is not accepted"
@@ -87,7 +87,7 @@ def check(trigger: Trigger) -> str | None:
 
 
 def next_slot(trigger: Trigger, after_ms: int, uid: str) -> int | None:
-    """Return the first slot strictly after an instant. None: no slot follows. Raises ScheduleError.
+    """Return the first slot strictly after an instant, or None if there is none. Raises ScheduleError.
 
     >>> next_slot(CronTrigger("@daily"), 0, "")
     86400000
@@ -119,7 +119,7 @@ def latest_slots(trigger: Trigger, after_ms: int, through_ms: int, uid: str, lim
 
 
 def period_ms(trigger: Trigger, at_ms: int, uid: str) -> int:
-    """Return the time between the two slots around an instant. 0: one of the two does not exist.
+    """Return the time between the two slots around an instant, or 0 if one of the two does not exist.
 
     A slot exactly at the instant counts as the earlier of the two. Raises ScheduleError.
     """
@@ -221,7 +221,7 @@ def _always(number: int, _: Field) -> int:
 
 
 def skipped_local_time(trigger: CronTrigger, uid: str, after_s: int, through_s: int) -> int | None:
-    """Return a local time of the schedule that a clock change skips, in seconds since 1970. None: there is none.
+    """Return a local time of the schedule that a clock change skips, in seconds since 1970, or None if there is none.
 
     >>> berlin, year = CronTrigger("30 2 * * *", "Europe/Berlin"), 366 * 86_400
     >>> skipped_local_time(berlin, "", 1_797_552_000, 1_797_552_000 + year)  # 2027-03-28 02:30
@@ -267,7 +267,7 @@ def _read(trigger: CronTrigger, pick: Pick) -> Slots:
 
 
 def _first_day(calendars: tuple[str, ...], day: int) -> int | None:
-    """Return the first day from `day` on that matches one of the cron expressions in `calendars`. None: there is none.
+    """Return the first day from `day` on that matches one of the cron expressions in `calendars`, or else None.
 
     Days are counted from 1970-01-01, which is day 0.
     """

@@ -21,7 +21,7 @@ class TimesOfDay:
         return self.hours[-1] * 3600 + self.minutes[-1] * 60 + self.seconds[-1]
 
     def first_after(self, second: int) -> int | None:
-        """Return the first matching second after the given one. None: no match follows on this day."""
+        """Return the first matching second after the given one, or None if the day has no later match."""
         hours, minutes, seconds = self.hours, self.minutes, self.seconds
         hour, rest = divmod(second + 1, 3600)
         minute, second = divmod(rest, 60)
@@ -35,7 +35,7 @@ class TimesOfDay:
         return None
 
     def last_through(self, second: int) -> int | None:
-        """Return the last matching second up to the given one. None: no match precedes it on this day."""
+        """Return the last matching second up to the given one, inclusive, or None if the day has no such match."""
         hours, minutes, seconds = self.hours, self.minutes, self.seconds
         hour, rest = divmod(second, 3600)
         minute, second = divmod(rest, 60)

@@ -57,7 +57,7 @@ class ClockChange:
 
 
 def zone_named(name: str) -> ZoneInfo | None:
-    """Return the time zone with this IANA name. None: the name is unknown."""
+    """Return the time zone with this IANA name, or None if the name is unknown."""
     return _zone(name) if name in zone_names() else None
 
 
@@ -67,13 +67,13 @@ def zone_names() -> frozenset[str]:
 
 
 def zone_in_any_case(text: str) -> str:
-    """Return the name of a time zone with its usual capitals. An unknown name stays as it is."""
+    """Return the name of a time zone with its correct capitalization. An unknown name is returned unchanged."""
     lower = text.strip().lower()
     return text if text in zone_names() else next((name for name in zone_names() if name.lower() == lower), text)
 
 
 def similar_zone(text: str) -> str:
-    """Return the time zone with the same city or offset as an unknown name, or with similar letters. Empty: none.
+    """Suggest a time zone for an unknown name: one with the same city or offset, or a similar spelling, or else "".
 
     >>> similar_zone("new york"), similar_zone("UTC+1"), similar_zone("Europe/Berln")
     ('America/New_York', 'Etc/GMT-1', 'Europe/Berlin')
@@ -106,7 +106,7 @@ def offset_at(zone: ZoneInfo, at: int) -> int:
 
 
 def next_change(zone: ZoneInfo, after: int, through: int) -> ClockChange | None:
-    """Return the first change later than `after`, but not later than `through`. None: there is no change."""
+    """Return the first clock change later than `after` and not later than `through`, or None if there is none."""
     for block in range(after >> BLOCK_BITS, (through >> BLOCK_BITS) + 1):
         for change in _changes(zone, block):
             if after < change.at <= through:
@@ -115,7 +115,7 @@ def next_change(zone: ZoneInfo, after: int, through: int) -> ClockChange | None:
 
 
 def last_change(zone: ZoneInfo, after: int, through: int) -> ClockChange | None:
-    """Return the last change later than `after`, but not later than `through`. None: there is no change."""
+    """Return the last clock change later than `after` and not later than `through`, or None if there is none."""
     for block in range(through >> BLOCK_BITS, (after >> BLOCK_BITS) - 1, -1):
         for change in reversed(_changes(zone, block)):
             if after < change.at <= through:

@@ -79,7 +79,8 @@ def _flaw_of_timing(check: Check, key: str) -> str:
 def _flaw_of_probe(probe: Probe, key: str, *, http: str, endpoint: str) -> str:
     """Check a probe.
 
-    `key` is the probe's table in jobs.toml. `http` and `endpoint` are the keys in this table for a URL and for a port.
+    The other arguments name keys of jobs.toml in messages. `key` is the probe's table. Within this table, `http` is the
+    key of a URL probe, and `endpoint` is the key of a port probe.
     """
     match probe:
         case ProcessProbe(pid_file, name):

@@ -1,8 +1,8 @@
 """Validation of job definitions. A problem is a reason code whose sentence begins with the key in jobs.toml.
 
 Cron expressions and time zones are only checked for their length here. Whether they are valid depends on the time zone
-data of the machine, and members with different data would get different results. Only the node that receives a
-definition checks its schedule with `core.schedule.slots.check`.
+data of the machine, and members with different data would get different results. So the schedule is fully checked
+(`core.schedule.slots.check`) only by the node that receives the definition from a client.
 """
 
 from __future__ import annotations

@@ -31,8 +31,8 @@ RUNNING_NAMED: Final = 10
 PROBLEMS_NAMED: Final = 100
 #: The report examines at most this many of the runs that wait for a node, the oldest first.
 WAITING_EXAMINED: Final = 1_000
-#: A run takes too long if it has taken more than LONG_MS_MIN, and more than LONG_FACTOR times as long as the longest of
-#: the last successful runs.
+#: The report flags a run as too long if it exceeds both LONG_MS_MIN and LONG_FACTOR times the duration of its job's
+#: longest recent successful run.
 LONG_FACTOR: Final = 2
 LONG_MS_MIN: Final = 60_000
 
@@ -132,7 +132,7 @@ def _repair(state: ClusterState, trouble: Trouble) -> str:
     """Return the command that runs the job or its flow again, or that shows why the job cannot run."""
     row, definition = trouble.newest, state.jobs[trouble.newest.job_uid].definition
     if is_leaderless(definition) or any(_lacks_node(state, run) for run in _live_runs(state, row.job_uid)[:1]):
-        return f"peercron job explain {short_name(row.job_key)}"  # a further run would be refused, or wait as well
+        return f"peercron job explain {short_name(row.job_key)}"  # a new run would be refused or have no node
     if find_flow(state, row.flow) is not None and not trouble.is_missed:
         return f"peercron flow retry {row.flow}"
     allows_backfill = isinstance(definition.trigger, TIMED) and definition.overlap is not Overlap.REPLACE

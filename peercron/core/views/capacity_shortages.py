@@ -39,7 +39,8 @@ class Shortage:
 def full_members(state: ClusterState, run: Run) -> tuple[str, ...]:
     """Return the ids of the members that the run waits for, if all of them are full. Otherwise return an empty tuple.
 
-    A member that is only busy starting other attempts does not count as full, although the run waits for it.
+    The run can also wait for a member that is below its `runs_max` but busy starting other attempts. Such a member does
+    not count as full, so the result is then empty.
     """
     job = state.jobs.get(run.job_uid)
     if state.level < ROOM_LEVEL or run.id not in state.unplaced or job is None:

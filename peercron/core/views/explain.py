@@ -187,7 +187,7 @@ def _guard_band(state: ClusterState, job: Job) -> Iterator[str]:
 
 
 def _trigger_text(job: Job) -> str:
-    """Return what starts a job without a schedule. Empty: the job has a schedule."""
+    """Return a sentence that says what starts the job, or "" if the job has a schedule."""
     trigger: Trigger = job.definition.trigger
     match trigger:
         case ConditionTrigger(condition):
