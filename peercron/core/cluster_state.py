@@ -40,10 +40,11 @@ class ClusterState:
     """Tables of frozen rows. Only `apply` changes them.
 
     `index` grows with each applied command. It is not the index of the log, because one log entry can have several
-    commands. A grant takes the index of its command as its token, so each token is unique.
+    commands. An attempt, lock grant or delivery uses the index of its command as its fencing token, so each token is
+    unique.
 
-    Dicts keep insertion order, which is the same on all members. If a table holds inner tables, none of these is empty:
-    an inner table is removed with its last row. The largest tables have the type `Table`, so that a snapshot does not
+    Dicts keep insertion order, which is the same on all members. Nested dicts are never empty: they are removed
+    together with their last row. The largest tables are copy-on-write (`Table`), so that taking a snapshot does not
     block the node.
     """
 
@@ -54,7 +55,7 @@ class ClusterState:
     jobs: dict[str, Job] = field(default_factory=Table)
     #: "namespace/name" -> uid.
     job_uids: dict[str, str] = field(default_factory=Table)
-    #: Job uid -> the position up to which the job's slots are decided.
+    #: Job uid -> the job's cursor: the time up to which each slot has got a run, or was skipped or missed.
     cursors: dict[str, Cursor] = field(default_factory=Table)
     #: Run id -> live run or shard, in order of creation. `queries.runs.find_run` also finds ended runs.
     runs: dict[str, Run] = field(default_factory=Table)
@@ -68,26 +69,27 @@ class ClusterState:
     ledger: dict[str, tuple[bytes, ...]] = field(default_factory=Table)
     #: Number of runs ever created.
     run_count: int = 0
-    #: n % RECENT_RUNS_KEPT -> id of run number n, for the last RECENT_RUNS_KEPT runs.
+    #: Ring buffer with the ids of the last RECENT_RUNS_KEPT runs. Run number n has the key n % RECENT_RUNS_KEPT.
     recent_runs: dict[int, str] = field(default_factory=Table)
     #: Member id -> member.
     members: dict[str, Member] = field(default_factory=dict)
-    #: Member id -> its seat in the last Raft configuration. Empty: no configuration was applied yet.
+    #: Member id -> the member's entry in the last Raft configuration. Empty: no configuration was applied yet.
     seats: dict[str, Seat] = field(default_factory=dict)
     #: Member id -> index of its removal, for the last REMOVED_KEPT removed members, oldest first.
     removed: dict[str, int] = field(default_factory=dict)
-    #: Address -> invitation, until a member has that address. Seats and invitations together are at most MEMBERS_MAX.
+    #: Address -> invitation, kept until a member joins with that address. `seats` and `invitations` together have at
+    #: most MEMBERS_MAX entries.
     invitations: dict[str, Invitation] = field(default_factory=dict)
     #: Id of a drained member -> index of the command that drained it.
     drained: dict[str, int] = field(default_factory=dict)
-    #: Grows when the cluster is recovered by force or adopts a snapshot. `index` then jumps to `(generation - 1) <<
-    #: GENERATION_SHIFT`, beyond every token and revision that the cluster has given out before.
+    #: Increases with each forced recovery and each restore of a snapshot. `index` then jumps past every token and
+    #: revision that the cluster has issued, to at least `(generation - 1) << GENERATION_SHIFT`.
     generation: int = 1
     #: Number of forced recoveries, as the last Raft configuration states it.
     recoveries: int = 0
     #: The feature level in force, which all members support; see `feature_level`. It never falls.
     level: int = 1
-    #: Index of the last change of the members. The start and end of a session count too, and so does draining.
+    #: Index of the last change to the members: to the Raft configuration, a session, or whether a member is drained.
     roster_revision: int = 0
     #: Member id -> `Proposal.seq` -> result, in the member's last session. Retries get the result from here, even after
     #: the session has expired.
@@ -111,7 +113,7 @@ class ClusterState:
 
     #: The restore under way. None: no snapshot is being restored.
     stage: Stage | None = None
-    #: Number -> part of the snapshot that is being restored. Only the parts that have arrived.
+    #: Part number -> data, for the snapshot that is being restored. Only parts that have arrived are included.
     staged: dict[int, bytes] = field(default_factory=dict)
     #: Restore id of the last adopted snapshot. A repeated AdoptSnapshot with this id succeeds. Empty: no snapshot was
     #: adopted.
@@ -125,8 +127,8 @@ class ClusterState:
     slices: dict[str, Slices] = field(default_factory=dict)
     #: Job uid -> node name -> instant up to which the node's slots are recorded (absent: no slot is recorded).
     slices_through: dict[str, dict[str, int]] = field(default_factory=dict)
-    #: Number -> change, for the newest changes of the shared state. The numbers have no gaps and end with
-    #: `change_count - 1`.
+    #: Sequence number -> change, for the newest changes of the shared state. The numbers are consecutive, and the
+    #: newest is `change_count - 1`.
     changes: dict[int, Change] = field(default_factory=dict)
     change_count: int = 0
     #: Size of `changes`, in bytes.
@@ -153,10 +155,10 @@ class ClusterState:
     wellness: dict[str, Wellness] = field(default_factory=dict)
     #: Job key -> uids of its downstream jobs (absent: none). See `model.dependencies`.
     followers: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    #: Job uid -> key of an upstream job -> the last outcome of that job. The row of a job is removed when all its
-    #: upstream jobs have an outcome.
+    #: Job uid -> key of an upstream job -> the last outcome of that job. When all its upstream jobs have an outcome,
+    #: the job is run or skipped, and its row is removed.
     joins: dict[str, dict[str, Heard]] = field(default_factory=dict)
-    #: Pool -> maximum of live attempts of its jobs. See `queries.capacity`.
+    #: Pool -> how many live attempts its jobs can have in total. See `queries.capacity`.
     pools: dict[str, int] = field(default_factory=dict)
     #: Pool -> run id -> index at which the run joined the pool's queue (absent: no run waits).
     pool_lines: dict[str, dict[str, int]] = field(default_factory=dict)
@@ -166,7 +168,7 @@ class ClusterState:
     paused_through_ms: int = 0
     #: Calendar -> its rules; see `schedule.calendars`.
     calendars: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    #: Run id -> members that are asked whether they contend for it, and have not answered (absent: none).
+    #: Run id -> members that were offered the run in mode contend and have not answered yet (absent: none).
     contests: dict[str, tuple[str, ...]] = field(default_factory=dict)
 
     #: "namespace/name" -> queue.
@@ -190,9 +192,10 @@ class ClusterState:
     lock_grants: dict[str, dict[int, Grant]] = field(default_factory=dict)
     #: Lock -> id -> waiter, in the order of the queue.
     lock_waiters: dict[str, dict[int, Waiter]] = field(default_factory=dict)
-    #: Lock -> request -> id of its valid grant or its waiter.
+    #: Lock -> request id (`Claim.request`) -> id of the request's grant or waiter. Lost grants are not included.
     lock_requests: dict[str, dict[str, int]] = field(default_factory=dict)
-    #: Owner or run (see `Claim.owner_or_run`) -> id of its valid grant or its waiter -> lock.
+    #: Owner or run (`Claim.owner_or_run`) -> id of each of its grants and waiters -> lock. Lost grants are not
+    #: included.
     lock_owners: dict[str, dict[int, str]] = field(default_factory=dict)
     #: Number of waiters of all locks.
     lock_waiting: int = 0
@@ -203,7 +206,7 @@ class ClusterState:
     #: Member id -> Python classes that the member has reported as missing since its session began (absent: none). See
     #: `placement.missing_job_classes`.
     lacking: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    #: Index of the last result that was dropped from `answers`, which has all later results.
+    #: Index of the last result that was dropped from `answers`. All later results are still stored there.
     answers_floor: int = 0
     #: SHA-256 of an access token -> its name, scopes and lifetime. Empty: requests need no token.
     tokens: dict[bytes, Token] = field(default_factory=dict)
@@ -242,7 +245,7 @@ class ClusterState:
     cluster_alerts: tuple[str, ...] = ()
     #: Pattern -> silence: no notices are sent about jobs, nodes and queues whose names match the pattern.
     silences: dict[str, Silence] = field(default_factory=dict)
-    #: Job uid -> id of the successful run for which the leader has yet to request the job's URL `ping`.
+    #: Job uid -> id of the successful run that the leader must still report to the job's `ping` URL.
     pings: dict[str, str] = field(default_factory=dict)
 
     #: Transient: queues whose items changed since the planner last looked. None: there is no planner here.
@@ -297,10 +300,10 @@ class ClusterState:
     #: file.
     unwritten: list[Unwritten] | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
     #: Transient: the exception behind the last `Refusal.INTERNAL`. The state machine logs the exception, and then
-    #: removes it here.
+    #: resets this field to None.
     internal_error: Exception | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
-    #: Transient: uids of jobs in mode slice that changed since this node last looked. None: nothing on this node needs
-    #: them.
+    #: Transient: uids of jobs in mode slice that changed since this node last looked. None: this node does not track
+    #: these changes.
     changed_slices: dict[str, None] | None = field(
         default=None, compare=False, repr=False, metadata={"transient": True}
     )
@@ -323,12 +326,12 @@ class ClusterState:
             self.changed_slices[job_uid] = None
 
     def touch_lease(self, lease_id: int) -> None:
-        """Mark a lease as new, changed or ended, for the leader, which watches the lifetimes of leases."""
+        """Mark a lease as created, changed or ended, so that the leader updates the lease's expiry time."""
         if self.changed_leases is not None:
             self.changed_leases[lease_id] = None
 
     def touch_lock(self, key: str) -> None:
-        """Mark a lock as changed, for the planner and for waiting requests."""
+        """Mark a lock as changed, so that the planner and waiting requests look at it again."""
         if self.changed_locks is not None:
             self.changed_locks[key] = None
         if self.changed_resources is not None:
@@ -336,13 +339,13 @@ class ClusterState:
             self.changed_resources["lock", namespace, name] = None
 
     def touch_queue(self, namespace: str, name: str) -> None:
-        """Mark a queue or its items as changed, for the planner and for waiting requests."""
+        """Mark a queue or its items as changed, so that the planner and waiting requests look at the queue again."""
         if self.changed_queues is not None:
             self.changed_queues[f"{namespace}/{name}"] = None
         self.notify("queue", namespace, name)
 
     def notify(self, kind: str, namespace: str, name: str) -> None:
-        """Mark a resource as changed, for waiting requests.
+        """Mark a resource as changed, so that the requests that wait for it are woken.
 
         `kind` is "lock", "queue", "key", "client", "event" (a new event or audit entry) or "waiter" (a waiter was
         removed from the queue of a lock).

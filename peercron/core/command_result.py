@@ -26,7 +26,7 @@ class Refusal(StrEnum):
     LOCKED = "locked"  # The lock is held.
     DEADLOCK = "deadlock"  # Waiting for the lock would never end.
     UNKNOWN = "unknown_outcome"  # The command may have been applied before. If so, its result has been dropped.
-    INTERNAL = "internal"  # A bug raised an exception, on all members alike. The state may be changed in part.
+    INTERNAL = "internal"  # A bug raised the same exception on all members. The command may be partly applied.
 
 
 @quick_init
@@ -42,7 +42,7 @@ class Done:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """The command is refused. `reasons.words` returns `detail` as a sentence."""
+    """The command was refused. `detail` is the encoded reason; `reasons.words` turns it into a sentence."""
 
     index: int
     code: Refusal

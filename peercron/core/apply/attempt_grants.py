@@ -21,23 +21,23 @@ from peercron.core.reasons import coded, stored
 NEXT_GRANT = coded("waits_for_grant")
 #: From this feature level on, an attempt records why its node was chosen.
 WHY_LEVEL = 2
-#: If an edit changes the mode of a job to `parallel` or `contend`, shards do the work of a run that already waits. From
-#: this feature level on, the run then leaves the queue of its pool and the queue of its lock. In older levels, it stays
-#: there and can block other runs.
+#: From this feature level on, a waiting run leaves the queues of its pool and its lock if its job is changed to mode
+#: `parallel` or `contend`, because the run's shards join these queues instead. At older levels, the run stays in the
+#: queues and can block other runs.
 SHARED_LEVEL = 3
 
 
 def held_up(state: ClusterState, job: Job, run: Run) -> str:
-    """Return what the run has to wait for, apart from a free node. Empty: nothing.
+    """Return why the run must wait, or "" if it needs nothing but a free node.
 
-    If shards do the work of the run, the run needs no attempt itself, and only waits for its start delay.
+    If shards do the work of the run, the run needs no attempt itself, and only waits for jitter or a retry pause.
     """
     hurdles = (start_delay,) if is_shared(job, run) else HURDLES
     return next(filter(None, (hurdle(state, job, run) for hurdle in hurdles)), "")
 
 
 def is_shared(job: Job, run: Run) -> bool:
-    """Return whether shards do the work of the run."""
+    """Return whether the run is split into shards (modes parallel and contend). False for a shard itself."""
     return not run.parent and (run.definition or job.definition).mode in SHARED
 
 
@@ -50,8 +50,8 @@ def _node_before(state: ClusterState, job: Job, run: Run) -> str:
     return coded("shard_before", name_of(state, before.member)) if before is not None else ""
 
 
-#: Functions that check whether a run must wait, in the order of the calls. Each returns the reason, or an empty text if
-#: the run need not wait.
+#: Checks for whether a run must wait, in the order in which they are called. Each returns the reason to wait, or "" if
+#: it finds none.
 HURDLES: tuple[Callable[[ClusterState, Job, Run], str], ...] = (
     start_delay,
     job_full,

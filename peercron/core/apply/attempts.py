@@ -32,7 +32,7 @@ from peercron.core.queries.runs import find_run
 from peercron.core.quick_replace import replace
 from peercron.core.reasons import coded, free_text, shortened, stored
 
-#: Outcome of the last attempt -> outcome of the run. LOST and REFUSED are missing, because `_retry` and
+#: Outcome of the last attempt -> outcome of the run. LOST and REFUSED are not included, because `_retry` and
 #: `_try_other_node` decide what follows them.
 OUTCOMES = {
     AttemptState.SUCCEEDED: RunState.SUCCEEDED,
@@ -159,14 +159,14 @@ def lose_attempt(state: ClusterState, run: Run, reason: str) -> None:
 
 
 def clipped(output: str) -> str:
-    """Return the end of an output: at most OUTPUT_TAIL_BYTES_MAX bytes of UTF-8, and only whole characters."""
+    """Return the tail of a process's output: at most OUTPUT_TAIL_BYTES_MAX bytes of whole UTF-8 characters."""
     if len(output) * 4 <= OUTPUT_TAIL_BYTES_MAX:
         return output
     return output.encode("utf-8", "replace")[-OUTPUT_TAIL_BYTES_MAX:].decode("utf-8", "ignore")
 
 
 def _live_attempt(state: ClusterState, run_id: str, token: int) -> tuple[Run | None, Attempt | None]:
-    """Return the run, and its live attempt if that attempt has this token."""
+    """Return (run, live attempt). The attempt is None unless the run has a live attempt with this token."""
     run = state.runs.get(run_id)
     attempt = run.live_attempt if run is not None else None
     return run, attempt if attempt is not None and attempt.token == token else None
@@ -226,7 +226,10 @@ def _is_released(state: ClusterState, run: Run, attempt: Attempt) -> bool:
 
 
 def _retry(state: ClusterState, run: Run, *, released: bool) -> None:
-    """After a lost attempt, end the run or queue it for another attempt. `released`: see `_is_released`."""
+    """After a lost attempt, end the run or queue it for another attempt.
+
+    `released`: the attempt had passed its barrier, so it counts as started even if its node reported no start.
+    """
     lost, definition = run.attempts[-1], run.definition
     assert definition is not None, "a run has a definition from its first attempt on"
     started = released or lost.started_ms is not None
@@ -247,9 +250,9 @@ def _retry(state: ClusterState, run: Run, *, released: bool) -> None:
 def _queue_lost_shard(state: ClusterState, shard: Run, definition: Definition) -> None:
     """Queue a lost shard of a parallel run for another attempt.
 
-    If `substitute` names another node, the shard moves there. Otherwise it stays on its node. If that node is offline,
-    the shard waits for it during the remaining pauses of the job's `retry`. If the node is still offline after them,
-    `settle` ends the shard as lost.
+    If `substitute` names another node, the shard moves there. Otherwise the shard stays on its node. If that node is
+    offline, the shard waits for it until the job's remaining retry pauses have passed. If the node is still offline
+    then, `settle` ends the shard as lost.
     """
     pause_ms = retries.pause_after_loss_ms(shard, state.level)
     member = state.members.get(shard.member)

@@ -36,21 +36,22 @@ from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.reasons import shortened
 from peercron.units import counted
 
-#: Changes of data. Programs make many of them, so they are kept apart from the changes of jobs, members and tokens.
+#: Commands that change application data. They are frequent, so the audit log stores them separately. Otherwise they
+#: would push out the entries about jobs, members and tokens.
 DATA_CHANGES: Final = frozenset(
     {
         *(PutKey, DeleteKey, IncrKey, PutItem, ReceiveItems, AckItems, NackItems, ExtendDelivery),
         *(AcquireLock, ReleaseLock, ForsakeLock, OpenClient, CloseClient, Checkpoint, StagePayload, StageJobs),
     }
 )
-#: Fields that name the object of a command, in order of preference.
+#: Fields that name what a command acts on. The audit log uses the first of them that the command has.
 _NAMES: Final = ("key", "name", "run_id", "flow_id", "address", "member", "restore_id", "pattern")
 
 
 def apply_for(state: ClusterState, by: str, command: Command, change: Callable[[], Verdict]) -> Verdict:
-    """Call `change`, which applies the command, and record who sent it: the caller `by`.
+    """Call `change`, which applies the command, and record `by` as the sender of the command.
 
-    If `by` is empty, the caller is unknown or is the cluster itself. The audit log then gets no entry.
+    If `by` is empty, the sender is unknown or is the cluster itself. The audit log then gets no entry.
     """
     events, index = state.event_log, state.index
     if events is None or not by:
@@ -73,7 +74,7 @@ def record_change(state: ClusterState, command: RecordChange) -> Verdict:
 
 
 def change_of(command: Command) -> tuple[str, str]:
-    """Return what a command does, and the name of its object.
+    """Return the command's action and the name of the resource that it acts on, for the audit log.
 
     >>> change_of(PutKey("default", "stock", b"10"))
     ('put_key', 'default/stock')

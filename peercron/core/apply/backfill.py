@@ -43,8 +43,8 @@ def backfill(state: ClusterState, command: Backfill) -> Verdict:
 
 
 def slots_to_run(state: ClusterState, job: Job, slots: tuple[int, ...], *, force: bool) -> tuple[int, ...]:
-    """Return the slots that need a run. Slots with a live run need none. Without `force`, slots that have succeeded
-    need none either.
+    """Return the slots that need a run. Leave out slots with a live run and, unless `force` is set, slots that have
+    already succeeded.
     """
     settled = {run.slot_ms for run in live_runs(state, job.uid)}
     if not force:

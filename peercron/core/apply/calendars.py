@@ -15,7 +15,7 @@ from peercron.core.schedule.calendars import flaw_of_rule
 
 
 def set_calendar(state: ClusterState, command: SetCalendar) -> Verdict:
-    """Create or replace a calendar. The new rules apply to all slots that are not decided yet."""
+    """Create or replace a calendar. The new rules apply to all slots that have no run or ledger entry yet."""
     if not is_valid_name(command.name):
         return refuse(state.index, Refusal.INVALID, "invalid_resource_name", command.name)
     if not 0 < len(command.rules) <= CALENDAR_RULES_MAX:

@@ -18,7 +18,7 @@ from peercron.core.queries.member_names_and_sessions import has_open_session
 def contend(state: ClusterState, command: Contend) -> Verdict:
     """Add a shard for a node that contends for the run. Returns the shard's number.
 
-    Only one shard runs at a time. The order of the shards is that of the Contend commands in the log.
+    The shards run one at a time, in the order in which their Contend commands appear in the log.
     """
     if not has_open_session(state, command.member, command.session):
         return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, command.member)

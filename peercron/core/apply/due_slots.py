@@ -1,4 +1,4 @@
-"""Applies Fire: each due slot of a job gets a run, or a ledger entry that says why it gets none.
+"""Applies the Fire command: each due slot of a job gets a run, or a ledger entry that says why it gets none.
 
 If very many slots are due, the older ones share one entry.
 """
@@ -21,13 +21,17 @@ from peercron.core.queries.misfire_and_overlap import Gap, misses
 from peercron.core.reasons import coded
 
 NO_LEADER = coded("no_leader")
-#: The older slots of a long gap share one ledger entry. From this feature level on, the entry names what was paused in
-#: the gap: the job or the cluster. In older levels, it names what is paused now.
+#: If very many slots are due at once, the older ones share one ledger entry. From this feature level on, the entry says
+#: whether the job or the cluster was paused when these slots were due. At older levels, it says which of the two is
+#: paused when the entry is written.
 PAUSES_LEVEL = 3
 
 
 def fire_slots(state: ClusterState, command: Fire) -> Verdict:
-    """Carry out a plan: create runs for due slots, or record why they get none. Returns how many runs were created."""
+    """Create runs for the due slots in the planner's command, or record why they get none.
+
+    Returns how many runs were created.
+    """
     job = state.jobs.get(command.job_uid)
     if job is None:
         return _stale(state, coded("plan_job_deleted"))
@@ -101,7 +105,10 @@ def _moved(cursor: Cursor, command: Fire, *, walked: int, fired: int) -> Cursor:
 
 
 def _decide_unlisted_slots(state: ClusterState, job: Job, command: Fire, own_ends_ms: int, pause_ends_ms: int) -> None:
-    """Record the older slots of a long gap as one entry, because the ledger could not keep one for each."""
+    """Write one ledger entry for all due slots that are too old to be listed in the command, if there are any.
+
+    The ledger has no room for a separate entry for each of them.
+    """
     last_ms = command.unlisted_through_ms
     if not last_ms:
         return
@@ -134,7 +141,7 @@ def _stale(state: ClusterState, detail: str) -> Refused:
 
 
 def _flaw(command: Fire) -> str:
-    """Return why a plan is invalid, or an empty text. Only a bug of the planner can make an invalid plan."""
+    """Return why the plan is invalid, or "" if it is valid. Only a bug of the planner can make an invalid plan."""
     if len(command.slots) > SLOTS_PER_FIRE_MAX:
         return coded("plan_slots_max", len(command.slots), SLOTS_PER_FIRE_MAX)
     if command.unlisted_through_ms and not command.slots:

@@ -25,10 +25,10 @@ from peercron.core.reasons import coded
 def run_on_event(
     state: ClusterState, job: Job, cause: str, given: Params = (), *, granting: bool = True, member: str = ""
 ) -> str:
-    """Run the job because of an event. Returns the id of the run, or of the ledger entry that says why there is none.
+    """Run the job because of an event. Returns the id of the run, or of the ledger entry if the run is skipped.
 
     If one command causes several events, the job runs only for the first, because the id of the run contains the
-    command's index. The overlap policy applies. `member`: the only node that can do the work; empty: any node.
+    command's index. The overlap policy applies. `member`: the node on which the job must run, or "" for any node.
     """
     run_id = ledger.run_id_of_event(job.uid, state.index)
     if run_id in state.runs or find_entry(state, run_id) is not None:

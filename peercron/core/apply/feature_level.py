@@ -10,8 +10,8 @@ from peercron.core.cluster_state import ClusterState
 def raise_level(state: ClusterState) -> None:
     """Raise the level to the highest one that every member supports.
 
-    After a session was opened or the Raft configuration was changed, call this as the last step. Members that are
-    offline count as well, because they will apply the same log later.
+    Call this as the last step of opening a session or of changing the Raft configuration. Members that are offline
+    count as well, because they will apply the same log later.
     """
     belonging = state.seats or state.members
     levels = [state.members[member_id].info.level for member_id in belonging if member_id in state.members]

@@ -35,7 +35,7 @@ def report_health(state: ClusterState, command: ReportHealth) -> Verdict:
 
 
 def drop_results_of_session(state: ClusterState, member_id: str) -> None:
-    """Drop all results that this member has reported, and all passing results about it, because its session has ended.
+    """After a member's session has ended, drop all results that it reported, and all passing results about it.
 
     When the member returns, it must pass its checks again.
     """
@@ -43,8 +43,9 @@ def drop_results_of_session(state: ClusterState, member_id: str) -> None:
 
 
 def drop_passing_results_of_member(state: ClusterState, member_id: str) -> None:
-    """Drop the results that a restarted member has reported about itself: passed health checks, and all results of
-    probes that trigger jobs.
+    """After a member has restarted, drop its passing health check results and all its results of trigger probes.
+
+    This applies only to results that the member reported about itself.
 
     The member's services may not be running again yet, so it must pass its health checks again. Failed checks stay
     failed until the member reports a new result, so that the member does not count as healthy too early.

@@ -1,4 +1,4 @@
-"""Idempotency keys: a request that comes again gets the first result."""
+"""Idempotency keys: a repeated request gets the stored result of the original request."""
 
 from __future__ import annotations
 
@@ -18,8 +18,10 @@ REQUEST_BYTES_MAX = 32
 def answer_once(state: ClusterState, once: Once | None, apply_command: Callable[[], Verdict]) -> Verdict:
     """Return the result that is stored for this idempotency key, or apply the command and store its result.
 
-    Refusals are stored as well. If results that were stored after `once.since` have been dropped, the result of this
-    request may be among them. The outcome is then unknown, and the command is not applied.
+    Refusals are stored as well.
+
+    `once.since` is the newest index that the client had seen before it first sent the request. If a result newer than
+    that index has been dropped, the request may already have been applied. It is then refused with `Refusal.UNKNOWN`.
     """
     if once is None or state.level < LEVEL:
         return apply_command()

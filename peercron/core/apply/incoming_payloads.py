@@ -48,7 +48,7 @@ def stage_payload(state: ClusterState, command: StagePayload) -> Verdict:
 def take_payload(state: ClusterState, command: CallHook) -> Payload | Refused | None:
     """Return the whole payload of a webhook call, with the parts that were uploaded before, and make room for it.
 
-    None: the call has no payload.
+    Returns None if the call has no payload, and a refusal if the payload is invalid or does not fit.
     """
     payload, upload = command.payload, state.payload_uploads.get(command.upload)
     if payload is None:
@@ -86,8 +86,9 @@ def drop_upload(state: ClusterState, upload_id: int) -> None:
 
 
 def payload_to_repeat(state: ClusterState, run_id: str) -> Payload | Refused | None:
-    """Return the payload of this ended run for a run that repeats it, and make room for a second copy. None: the ended
-    run had no payload.
+    """Return the payload of an ended run, so that a rerun can use it, and make room for the rerun's copy.
+
+    Returns None if no payload is stored for the run, and a refusal if there is no room.
     """
     payload = state.payloads.get(run_id)
     return None if payload is None else _make_room(state, payload.weight, keep_upload=0) or payload
@@ -101,7 +102,7 @@ def drop_payloads(state: ClusterState, job_uid: str, ended: Iterable[bytes]) -> 
 
 
 def _make_room(state: ClusterState, weight: int, *, keep_upload: int) -> Refused | None:
-    """Drop abandoned uploads, and as many payloads of ended runs as necessary, the oldest first.
+    """Make room for `weight` more bytes: drop abandoned uploads, then payloads of ended runs, the oldest first.
 
     If there would still be too little room, drop nothing and return a refusal. Payloads of live runs always stay.
     """

@@ -1,4 +1,4 @@
-"""Job files in parts: each part is checked when it arrives, so that applying the whole file takes little time.
+"""Uploads of job files in parts. Each part is validated on arrival, so that applying the whole file is fast.
 
 A large file in one command would block every node for longer than the election timeout.
 """

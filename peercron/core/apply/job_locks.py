@@ -1,8 +1,8 @@
 """Locks of jobs. A run waits in the queue of its job's lock, and holds the lock while it has a live attempt.
 
 A run that must first wait for its start time, its pool or other runs of its job does not join the queue, so that it
-does not block others. When a run is first in the queue and the lock is free, the planner proposes a PlaceRun. This
-command grants the attempt and the lock, with the same token.
+does not block others. When a run is first in the queue and the lock is free, the planner proposes a PlaceRun. That
+command starts an attempt and grants it the lock. The attempt and the lock grant have the same fencing token.
 """
 
 from __future__ import annotations

@@ -77,7 +77,7 @@ def apply_checked_jobs(state: ClusterState, command: ApplyJobs) -> Verdict:
 
 
 def delete_job(state: ClusterState, command: DeleteJob) -> Verdict:
-    """Delete a job. Refused while another job has it in `after`. Returns the uid of the deleted job."""
+    """Delete a job. Returns its uid. The command is refused while another job lists this job in `after`."""
     job = find(state, command.key)
     if job is None:
         return _not_found(state, command.key)
@@ -91,8 +91,9 @@ def delete_job(state: ClusterState, command: DeleteJob) -> Verdict:
 
 
 def pause_job(state: ClusterState, command: PauseJob) -> Verdict:
-    """Pause the schedule of a job. Returns the job's revision. A second pause replaces the end and the note of the
-    first.
+    """Pause the schedule of a job. Returns the job's revision.
+
+    If the job is already paused, the command replaces the end time and the note of the pause.
     """
     job = find(state, command.key)
     if job is None:
@@ -152,9 +153,11 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
 
 
 def _rejoin_flow(state: ClusterState, job: Job, run_id: str) -> str | None:
-    """Reopen the flow of the run to repeat, and return the flow's id. None: the run belongs to no flow that is kept.
+    """Reopen the flow of the run to repeat, and return the flow's id.
 
-    Empty: the overlap policy will skip the new run. The flow then keeps its outcomes, because nothing runs again.
+    Returns None if the run had no flow, or if the flow is no longer stored.
+
+    Returns "" and leaves the flow unchanged if the overlap policy will skip the new run.
     """
     flow_id = flow_to_repeat(state, job, run_id)
     if not flow_id:
@@ -245,7 +248,7 @@ def _edit(state: ClusterState, present: Job, definition: Definition) -> Job:
 
 
 def _flaw_of_change(present: Job | None, definition: Definition) -> str:
-    """Return why the job cannot change to this definition, or an empty text."""
+    """Return why the job cannot change to this definition, or "" if it can."""
     if present is None or not is_leaderless(present.definition) or is_leaderless(definition):
         return ""
     return coded("slices_without_way_back")
@@ -314,8 +317,8 @@ def refusal_of_file(state: ClusterState, command: ApplyJobs, *, checked: bool = 
 
     This function changes nothing, so `peercron job plan` uses it too.
 
-    `checked`: each single definition is checked elsewhere. The file may then have more definitions than one command can
-    hold.
+    `checked`: True if each definition is validated elsewhere, as in an upload in parts. This function then skips that
+    validation, and allows JOBS_PER_FILE_MAX definitions instead of JOBS_PER_APPLY_MAX.
     """
     wanted, leaving = _requested_changes(state, command)
     pruned = dict.fromkeys([job.key for job in leaving])  # an ordered set

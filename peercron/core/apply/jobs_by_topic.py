@@ -1,4 +1,4 @@
-"""The index of jobs by their topics, such as the keys, events and queues that can start them."""
+"""Maps each topic to the jobs that listen to it. A topic is, for example, a key, event or queue that starts a job."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _MOST: Final = {CHECKED: CHECKED_JOBS_MAX, EXPECTING: JOBS_MAX}
 
 
 def index_triggers(state: ClusterState, job: Job, before: Definition | None) -> None:
-    """Update the index for a new or changed job. `before`: its previous definition; None: the job is new."""
+    """Update the index for a new or changed job. `before`: the job's previous definition, or None for a new job."""
     wanted = topics(job.definition)
     for topic in topics(before) if before is not None else ():
         if topic not in wanted:
@@ -35,7 +35,7 @@ def unindex_triggers(state: ClusterState, job: Job) -> None:
 
 
 def too_many_listeners(state: ClusterState, definitions: Collection[Definition]) -> str:
-    """Return why there is no room for these jobs in the index, or an empty text."""
+    """Return why there is no room for these jobs in the index, or "" if they fit."""
     new = Counter(
         topic
         for each in definitions

@@ -1,4 +1,4 @@
-"""The change history of the shared state. It is the same on all members, so a watcher can continue at any of them."""
+"""The change history of the shared state. It is the same on all members, so a watcher can resume on any member."""
 
 from __future__ import annotations
 
@@ -35,5 +35,5 @@ def forget_changes(state: ClusterState) -> None:
 
 
 def size_of(change: Change) -> int:
-    """Return how much of CHANGES_KEPT_BYTES the change uses."""
+    """Return how many bytes the change counts toward the limit CHANGES_KEPT_BYTES."""
     return CHANGE_BYTES_MIN + len(change.key) + len(change.value or b"")

@@ -1,4 +1,4 @@
-"""Write, increment and delete keys of the shared state. Keys whose lifetime is over are deleted here too."""
+"""Write, increment and delete keys of the shared state. Keys whose TTL has expired are deleted here too."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _NUMBER = re.compile(rb"\s*(-?(?:0|[1-9]\d{0,18}))\s*")
 
 
 def put_key(state: ClusterState, command: PutKey) -> Verdict:
-    """Write a key. Returns its revision. The new lifetime replaces that of an existing key."""
+    """Write a key. Returns its revision. If the key exists, the command's TTL replaces the key's old TTL."""
     index, namespace, name = state.index, command.namespace, command.key
     present = state.keys.get(namespace, {}).get(name)
     if command.if_revision is not None and command.if_revision != (present.revision if present is not None else 0):
@@ -70,7 +70,7 @@ def delete_key(state: ClusterState, command: DeleteKey) -> Verdict:
 
 
 def _end_key(state: ClusterState, lease_id: int, lease: Lease) -> None:
-    """Delete a key whose lifetime is over, unless the key has got a new lifetime since."""
+    """Delete a key whose lease has expired, unless the key has been given another lease in the meantime."""
     present = state.keys.get(lease.namespace, {}).get(lease.name)
     if present is not None and present.lease == lease_id:
         _remove(state, lease.namespace, lease.name)

@@ -1,7 +1,7 @@
 """Leases. Each lease keeps one object alive: a client session, a lock grant, a delivery or a key.
 
-If a lease expires, its object ends too. ENDS has the function for each kind of object. If a client session ends, all
-leases of the session end, and the functions in CLIENT_ENDS are called.
+If a lease expires, its object ends too. ENDS maps each kind of lease to the function that ends its object. If a client
+session ends, all leases of the session end, and the functions in CLIENT_ENDS are called.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ CLIENT_ENDS: list[Callable[[ClusterState, int], None]] = []
 
 
 def refusal_of_ttl(state: ClusterState, ttl_ms: int, client: int = 0, what: str = "ttl") -> Refused | None:
-    """Return why a lease with the lifetime `ttl_ms` cannot begin. None: it can begin.
+    """Return why a lease with the lifetime `ttl_ms` cannot be created, or None if it can.
 
-    `client`: the client session that the lease belongs to. 0: none. `what`: name of the field with the lifetime, for
-    the text of the refusal.
+    `client`: the client session that the lease belongs to, or 0 for none. `what`: the name for `ttl_ms` in the
+    refusal's text, such as "visibility".
     """
     if not LEASE_MS_MIN <= ttl_ms <= LEASE_MS_MAX:
         return refuse(state.index, Refusal.INVALID, "lease_range", what, LEASE_FORM, ttl_ms)

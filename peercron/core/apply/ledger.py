@@ -40,8 +40,9 @@ def run_id_of_request(job_uid: str, index: int) -> str:
 
 
 def run_id_of_event(job_uid: str, index: int, nth: int = 1) -> str:
-    """Return the id of a run that an event starts. `nth`: the number of the run, if one command starts several runs of
-    the job.
+    """Return the id of a run that an event starts.
+
+    `nth` (1, 2, ...) keeps the ids distinct if one command starts several runs of the job.
     """
     return f"{job_uid}/e{index}" + (f"-{nth}" if nth > 1 else "")
 
@@ -61,9 +62,9 @@ def record_slot(
 
     `flow`: id of the flow to which the slot belongs. Three other values stand for a slot that belongs to no flow:
 
-    - "": the downstream jobs learn the outcome, unless `manual` is set.
-    - None: this function does not tell them.
-    - `model.flows.ALONE`: they do not learn it, because a user wanted to run the job without them.
+    - "": the downstream jobs are notified of the outcome, unless `manual` is set.
+    - None: this function does not notify the downstream jobs.
+    - `model.flows.ALONE`: the downstream jobs ignore the outcome, because a user wanted to run the job without them.
     """
     kept = stored(state.level, reason)
     entry = LedgerEntry(run_id, slot_ms, manual, outcome, kept, 0, "", 0, state.now_ms)
@@ -82,7 +83,8 @@ def record_slot(
 def record_run(state: ClusterState, run: Run) -> None:
     """Record a run that has just ended.
 
-    The last runs of a job are kept in full, as far as the job's share of memory allows.
+    Besides the ledger entry, store the complete run. The job's oldest stored runs are dropped if they exceed
+    RUNS_KEPT_PER_JOB or the job's share of RUNS_KEPT_BYTES.
     """
     last: Sequence[Attempt] = run.tries[-1:]
     entry = LedgerEntry(
@@ -122,7 +124,7 @@ def entries_kept(state: ClusterState) -> int:
 def drop_oldest_deleted_jobs(state: ClusterState) -> None:
     """Drop the history of the oldest deleted jobs beyond DELETED_JOBS_KEPT.
 
-    A job with live runs is kept until they end.
+    The history of a deleted job is kept as long as the job still has live runs.
     """
     excess = len(state.deleted_jobs) - DELETED_JOBS_KEPT
     if excess <= 0:

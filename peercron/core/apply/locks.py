@@ -42,7 +42,7 @@ from peercron.core.reasons import coded, shortened
 
 
 def acquire_lock(state: ClusterState, command: AcquireLock) -> Verdict:
-    """Grant the lock, or let the claim wait in the queue. `commands.locks.lock_result` reads the result."""
+    """Grant the lock, or let the claim wait in the queue. Decode the result with `commands.locks.lock_result`."""
     key = f"{command.namespace}/{command.name}"
     known = state.lock_requests.get(key, {}).get(command.claim.request)
     if known is not None:
@@ -107,7 +107,7 @@ def release_lock(state: ClusterState, command: ReleaseLock) -> Verdict:
 
 
 def remove_waiter(state: ClusterState, command: ForsakeLock) -> Verdict:
-    """Remove a waiter. Returns 0, or the token if the waiter has got the lock meanwhile and keeps it."""
+    """Remove a waiter. Returns 0, or the fencing token if the waiter has acquired the lock meanwhile and keeps it."""
     key = f"{command.namespace}/{command.name}"
     waiter = state.lock_waiters.get(key, {}).get(command.waiter)
     if waiter is not None:
@@ -199,7 +199,7 @@ def _locked(state: ClusterState, key: str) -> Refused:
 
 
 def _holders(state: ClusterState, key: str) -> str:
-    """Return the newest holder of the lock and the number of others, or an empty text."""
+    """Return a text that names the lock's newest holder and counts the other holders, or "" if it has no holder."""
     grants = [(token, grant) for token, grant in state.lock_grants.get(key, {}).items() if not grant.free_ms]
     if not grants:
         return ""
@@ -223,15 +223,17 @@ def add_waiter(state: ClusterState, key: str, claim: Claim, member: str = "", se
 
 
 def drop_waiter(state: ClusterState, key: str, id_: int, waiter: Waiter) -> None:
-    """Remove a waiter from the queue, and serve those behind it."""
+    """Remove a waiter from the queue, then grant the lock to the first remaining waiter if there is room."""
     _remove_from_queue(state, key, id_, waiter)
     _serve_queue(state, key)
 
 
 def drop_waiters_of_member(state: ClusterState, member: str | None) -> None:
-    """Remove the waiters whose clients wait through this member. Its session has ended, so the clients get no answer.
+    """Remove the waiters whose clients are connected to this member.
 
-    `member` None: the waiters of all members.
+    The member's session has ended, so it can no longer answer these clients.
+
+    If `member` is None, do this for all members.
     """
     for key in tuple(state.lock_waiters):
         waiters = state.lock_waiters[key].items()
@@ -251,8 +253,9 @@ def drop_waiters_of_client(state: ClusterState, client: int) -> None:
 
 
 def _drop_waiters(state: ClusterState, gone: Sequence[tuple[int, str]]) -> None:
-    """Remove all these waiters, and only then serve the queues, so that none of the waiters gets a lock. `gone` has the
-    id and the lock of each waiter.
+    """Remove these waiters, given as (waiter id, lock key), and then pass their locks on to the remaining waiters.
+
+    All of them are removed first, so that none of them is granted a lock.
     """
     for id_, key in gone:
         _remove_from_queue(state, key, id_, state.lock_waiters[key][id_])
@@ -333,7 +336,7 @@ def _grant(state: ClusterState, key: str, claim: Claim, *, served: int, waiter: 
 def grant_to_attempt(state: ClusterState, key: str, claim: Claim, waiter: int) -> None:
     """Grant the lock to an attempt. The grant has the attempt's token, and ends with the attempt.
 
-    The lock must have room. `waiter`: the id under which the run has waited; 0: the run has not waited.
+    The lock must have room. `waiter`: the run's waiter id in the lock's queue, or 0 if the run did not wait.
     """
     if waiter:
         _remove_from_queue(state, key, waiter, state.lock_waiters[key][waiter])
@@ -347,8 +350,8 @@ def grant_to_attempt(state: ClusterState, key: str, claim: Claim, waiter: int) -
 def free_locks_of_attempt(state: ClusterState, run_id: str, token: int, *, lost: bool) -> None:
     """Free the locks of an ended attempt, and remove its requests that wait for a lock.
 
-    These are the lock of the job, and locks for which the attempt's processes have asked. `lost`: the attempt was lost,
-    so each lock becomes free only after its lock delay.
+    This covers the job's own lock, and all locks that the attempt's processes requested. If the attempt was lost
+    (`lost`), each lock becomes free only after its lock delay.
     """
     held = state.lock_owners.get(f"run {run_id}")
     claims = tuple(held.items()) if held else ()

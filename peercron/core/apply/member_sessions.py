@@ -67,7 +67,10 @@ def _differs_at_most_in_runs_max(info: MemberInfo, known: MemberInfo) -> bool:
 
 
 def _change_runs_max(state: ClusterState, command: OpenSession, known: Member) -> Verdict:
-    """Store `runs_max` of a member whose session began at an older feature level, which does not have this setting."""
+    """Update `runs_max` in a member's open session.
+
+    This is needed if the session was opened at an older feature level, which did not store `runs_max`.
+    """
     if flaw := _flaw(command.info, command.session):
         return Refused(state.index, Refusal.INVALID, flaw)
     state.members[known.info.id] = replace(known, info=replace(known.info, runs_max=command.info.runs_max))
@@ -105,7 +108,10 @@ def _release_all(state: ClusterState, member_id: str, reason: str) -> None:
 
 
 def _with_incarnation(info: MemberInfo, known: Member | None) -> MemberInfo:
-    """Keep the known id of the data directory if the member runs an old version that does not report one."""
+    """Return `info`, with the stored id of the member's data directory (`incarnation`) if `info` has none.
+
+    Old versions of peercron do not report this id.
+    """
     return replace(info, incarnation=known.info.incarnation) if known and not info.incarnation else info
 
 

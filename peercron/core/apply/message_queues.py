@@ -52,8 +52,8 @@ Arrival = Callable[[ClusterState, Queue, Item], None]
 ARRIVALS: list[Arrival] = []
 
 #: Called with (state, queue key, item, outcome, reason) when an item has left its queue for good. If a run waits for
-#: the item, the run ends with this outcome. The unique key of such an item is the run's id, so items without a unique
-#: key are skipped.
+#: the item, the run ends with this outcome. The function is not called for items without a unique key: an item that
+#: belongs to a run always has the run's id as its key.
 Departure = Callable[[ClusterState, str, Item, RunState, str], None]
 DEPARTURES: list[Departure] = []
 
@@ -96,14 +96,14 @@ def enqueue(
 def item_with_key(state: ClusterState, queue_key: str, key: str) -> int | None:
     """Return the id of the item with this unique key, or None.
 
-    An item that was done or became a dead letter recently still counts.
+    This also finds an item that was recently acknowledged or moved to the dead-letter queue.
     """
     present = queue_index(state, queue_key).keys.get(key)
     return present if present is not None else state.done_keys.get(queue_key, {}).get(key)
 
 
 def add_to_queue(state: ClusterState, queue: Queue, item: Item) -> None:
-    """Add an item at the end of a queue. If another item has the same unique key, the new item loses the key."""
+    """Add an item at the end of a queue. If its unique key is already in use there, clear the new item's key."""
     state.items.setdefault(queue.key, {})
     index = queue_index(state, queue.key)
     if item.key in index.keys:
@@ -116,7 +116,7 @@ def add_to_queue(state: ClusterState, queue: Queue, item: Item) -> None:
 
 
 def remove_from_queue(state: ClusterState, queue_key: str, item: Item) -> None:
-    """Remove an in-flight item from its queue. If the item is gone for good, also call `forget`."""
+    """Remove an in-flight item from its queue. If the item is being deleted, the caller must also call `forget`."""
     index = queue_index(state, queue_key)
     del index.items[item.id]
     index.remove(item, state.now_ms)
@@ -127,7 +127,7 @@ def remove_from_queue(state: ClusterState, queue_key: str, item: Item) -> None:
 
 
 def forget(state: ClusterState, item: Item) -> None:
-    """Subtract a deleted item from the totals."""
+    """Subtract a deleted item from `state.item_count` and `state.item_bytes`."""
     state.item_count -= 1
     state.item_bytes -= len(item.payload)
 
@@ -156,8 +156,9 @@ def notify_departure(state: ClusterState, queue_key: str, item: Item, outcome: R
 
 
 def next_place(state: ClusterState) -> int:
-    """Return a new place at the end of a queue: a number above all places so far, including those of a restored
-    snapshot.
+    """Return the position (`Item.place`) for an item that is added at the end of a queue.
+
+    It is larger than all earlier positions, including those in a restored snapshot.
     """
     state.last_place = max(state.last_place + 1, state.index)
     return state.last_place
@@ -226,7 +227,7 @@ def _flaw(item: Item, delay_ms: int) -> str:
 
 
 def refused_queue(state: ClusterState, namespace: str, name: str) -> Refused | None:
-    """Return why a queue with this name cannot be created, or None. An existing queue always passes."""
+    """Return why a queue with this name cannot be created, or None if it can be created or already exists."""
     if f"{namespace}/{name}" in state.queues:
         return None
     for what, text, longest in (("namespace", namespace, NAME_LENGTH_MAX), ("name", name, QUEUE_NAME_MAX)):
@@ -318,7 +319,8 @@ def _take_dead_letters(state: ClusterState, dead_letter_key: str, letters: list[
         index.discard(item, state.now_ms)
     del state.items[dead_letter_key]
     if index.items:
-        # Members of release 0.2.0 move the queue to the end of the table, and all members must have the same order.
+        # Reinsert the queue at the end of `state.items`, because release 0.2.0 does so. The order of this table must be
+        # the same on all members.
         state.items[dead_letter_key] = index.items
     state.touch_queue(*dead_letter_key.split("/"))
 

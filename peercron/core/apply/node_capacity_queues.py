@@ -22,7 +22,10 @@ def stop_waiting(state: ClusterState, run_id: str) -> None:
 
 
 def wait_for_room(state: ClusterState, run_id: str, members: Collection[str]) -> None:
-    """Let the run wait for room on exactly these members. In queues where it already waits, it keeps its place."""
+    """Put the run into the queues of these members, and remove it from the queues of all other members.
+
+    If the run is already in one of these queues, it keeps its position there.
+    """
     for member_id in tuple(state.room_queues) if state.room_queues else ():
         if member_id not in members and state.room_queues[member_id].pop(run_id, None) is not None:
             _drop_if_empty(state, member_id)
@@ -31,8 +34,9 @@ def wait_for_room(state: ClusterState, run_id: str, members: Collection[str]) ->
 
 
 def renew_room_queues(state: ClusterState) -> None:
-    """After a change of the members, drop the queues of offline and drained members. Create a queue for every available
-    member that has none.
+    """Update the queues after a member has changed: drop the queues of offline and drained members.
+
+    Each available member without a queue gets one, filled with the waiting runs that it could take.
     """
     if not state.room_queues:
         return

@@ -35,8 +35,9 @@ def remember(state: ClusterState, job: Job, member: Member) -> None:
 
 
 def _update_incumbent(state: ClusterState, job: Job, member: Member) -> None:
-    """Make the member the job's incumbent, unless the job has an incumbent that is eligible and comes earlier in the
-    order of the nodes.
+    """Make the member the incumbent of a standby job: the node that currently does the job's work.
+
+    Nothing changes if the current incumbent is eligible and comes before this member in the job's order of nodes.
     """
     order = in_order(state, job.definition, eligible(state, job.definition))
     incumbent = incumbent_of(state, job, order)
@@ -73,7 +74,7 @@ def note_ended(state: ClusterState, member: Member) -> None:
 def note_unfit(state: ClusterState, member: Member) -> None:
     """Record a failure of the member, because a health check of a job has begun to fail there.
 
-    `well_ms` stays as it is, because the member is still healthy for other jobs. For this job,
+    `well_ms` (healthy since) is not reset, because the member is still healthy for other jobs. For this job,
     `fail_back_delay.health_history` also looks at the results of the job's checks.
     """
     known = state.wellness.get(member.info.id, Wellness(member.opened_ms))

@@ -20,12 +20,12 @@ from peercron.core.reasons import shortened
 
 
 def barrier_is_due(state: ClusterState, run: Run) -> bool:
-    """Return whether the run's shards have waited for each other until the timeout (`sync` in mode parallel)."""
+    """Return whether the timeout has expired for the barrier at which the run's shards wait (mode parallel, `sync`)."""
     return not run.parent and not run.opened_ms and 0 < run.barrier_by_ms <= state.now_ms and run.id in state.runs
 
 
 def _waits_for_room(state: ClusterState, job: Job, run: Run) -> str:
-    """Return why no node has room for the run. Empty: it does not wait for room."""
+    """Return why no node has room for the run, or "" if the run is not waiting for room on a node."""
     if state.level < ROOM_LEVEL:
         return ""
     if run.parent:

@@ -16,7 +16,7 @@ from peercron.core.queries.retries import start_delay
 
 
 def set_pool(state: ClusterState, command: SetPool) -> Verdict:
-    """Create or resize a pool. Returns its size. If the pool has room, the planner looks at the runs in its queue."""
+    """Create or resize a pool. Returns its size. If the pool now has room, the planner starts waiting runs."""
     if not is_valid_name(command.name):
         return refuse(state.index, Refusal.INVALID, "invalid_resource_name", command.name)
     if not 0 <= command.size <= POOL_SIZE_MAX:

@@ -15,11 +15,11 @@ from peercron.core.reasons import coded
 
 
 def note_probe(state: ClusterState, job: Job, observer: str) -> None:
-    """Start the job if the result of its probe has just changed to the one that the job waits for. The first result
-    starts nothing.
+    """Start the job if the result of its probe has just changed to the one that the job waits for. The very first
+    result is only recorded, and never starts the job.
 
-    Each node has its own result for a file. For other probes, the majority of the nodes decides. The last result is
-    kept across sessions and leaders, so that a change is noticed even if nodes come and go.
+    A file probe has a separate result on each node. For other probes, the majority of the nodes decides. The last
+    result is kept across sessions and leaders, so that a change is noticed even if nodes come and go.
     """
     trigger = job.definition.trigger
     assert isinstance(trigger, ProbeTrigger), "only called for jobs with a probe trigger"

@@ -1,4 +1,4 @@
-"""Deliveries: items that a receiver holds under one token until it settles them.
+"""Deliveries: items that a receiver holds under one token until it settles (acks or nacks) them.
 
 If the visibility timeout or the client session of the receiver ends first, the remaining items return to the queue. A
 run holds its item without a timeout.
@@ -108,7 +108,7 @@ def nack_items(state: ClusterState, command: NackItems) -> Verdict:
 
 
 def extend_delivery(state: ClusterState, command: ExtendDelivery) -> Verdict:
-    """Change the visibility timeout, and start it again."""
+    """Set a new visibility timeout for the delivery. The timeout counts from now."""
     if command.token not in state.deliveries or command.token not in state.leases:
         return _stale_delivery(state, command.token)
     if not LEASE_MS_MIN <= command.visibility_ms <= LEASE_MS_MAX:
@@ -119,7 +119,10 @@ def extend_delivery(state: ClusterState, command: ExtendDelivery) -> Verdict:
 
 
 def take_from_delivery(state: ClusterState, token: int, wanted: tuple[int, ...]) -> tuple[int, ...]:
-    """Take the `wanted` items (empty: all) out of a delivery, and return their ids. A delivery without items ends."""
+    """Remove the `wanted` items from a delivery, or all its items if `wanted` is empty. Returns their ids.
+
+    The delivery ends when its last item is removed.
+    """
     delivery = state.deliveries[token]
     gone = dict.fromkeys(wanted or delivery.items)
     left = tuple([id_ for id_ in delivery.items if id_ not in gone])
@@ -170,8 +173,8 @@ def settle_item(state: ClusterState, token: int, reason: str, *, done: bool) -> 
 def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason: str) -> None:
     """Settle the queue item of a run that has just ended.
 
-    If the item was created for this run (see `queue_mode`), it becomes a dead letter if a node had received it
-    and the run then failed. Otherwise it is deleted.
+    In mode queue, the item was created for this run. The item becomes a dead letter if a node had received it and the
+    run neither succeeded nor was cancelled. Otherwise the item is deleted.
 
     If the item was in the queue before the run was created, it is deleted after a success. After any other outcome,
     `return_items` returns it to the queue.

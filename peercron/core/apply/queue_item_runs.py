@@ -4,9 +4,9 @@ If the run succeeds, the item is done. Otherwise the item returns to the queue. 
 attempts, the item becomes a dead letter. A live run holds its item without a lease, so all attempts of the run work on
 the same item, even on different nodes.
 
-In mode queue, each slot of the job puts an item into the queue (see `queue_mode`). Such an item starts no new
-run, because the slot has a run already. This run continues each time that the job receives the item. It ends when the
-item leaves the queue for good.
+In mode queue, each slot of the job puts an item into the queue (see `queue_mode`). Such an item starts no new run,
+because the slot has a run already. The slot's run continues each time that the job receives the item. The run ends when
+the item leaves the queue for good.
 """
 
 from __future__ import annotations
@@ -89,7 +89,10 @@ def move_waiting_runs(state: ClusterState, job: Job) -> None:
 
 
 def _move_to_queue_of_job(state: ClusterState, job: Job, run: Run) -> bool:
-    """Move the run into the queue that the job has now, or out of all queues. False: nothing had to change."""
+    """Move the run into the queue that the job has now, or out of its queue if the job is no longer in mode queue.
+
+    Returns whether the run was moved.
+    """
     wanted = job.definition.queue if job.definition.mode is Mode.QUEUE else ""
     if run.posted == wanted:
         return False

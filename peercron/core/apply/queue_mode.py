@@ -10,7 +10,7 @@ The item's unique key is the run's id, so each slot has one item and one outcome
 item, and one command ends both.
 
 Unless the job's overlap is `allow`, all items of the job belong to one group. The queue then delivers an item only when
-the item before it has left the queue. This also holds for consumers outside the job.
+the item before it has left the queue. This order also applies to consumers outside the job.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from peercron.core.reasons import coded, stored
 
 
 def put_item_for_run(state: ClusterState, job: Job, run: Run, *, delay_ms: int = 0) -> str:
-    """Put an item for a live run into the job's queue. Returns why this failed, or an empty text."""
+    """Put an item for a live run into the job's queue. Returns "" on success, or the reason for the failure."""
     key = job.definition.queue
     namespace, _, name = key.partition("/")
     group = "" if job.definition.overlap is Overlap.ALLOW else job.uid
@@ -44,7 +44,7 @@ def put_item_for_run(state: ClusterState, job: Job, run: Run, *, delay_ms: int =
 
 
 def note_on_run(state: ClusterState, queue_key: str, item: Item, where: str) -> None:
-    """Store `where` as the reason why the run waits. It tells people where the run's item is now."""
+    """If a run waits for the item, set the run's `reason` to `where`, a text that tells users where the item is."""
     run = posted_run(state, queue_key, item)
     if run is not None and waits_in_queue(run):
         state.runs[run.id] = replace(run, reason=stored(state.level, where))

@@ -69,7 +69,7 @@ def remember_names(state: ClusterState, names: Mapping[str, str]) -> None:
 
 
 def forget_if_removed(state: ClusterState, member_id: str) -> None:
-    """Drop the rows of this member if it has neither a seat nor an open session."""
+    """Drop the member's rows if it is no longer in the Raft configuration and its session has ended."""
     if state.seats and member_id not in state.seats and not state.members[member_id].open:
         forget_node(state, state.members.pop(member_id).info.name)
         state.results.pop(member_id, None)

@@ -1,6 +1,7 @@
 """Runs: how a slot becomes a run, waits for its turn, gets a node, and ends.
 
-The steps in the life of a run, and the table for each step. Until its end, the run is also in `live_runs`.
+The diagram shows the steps in the life of a run. The names in parentheses are the tables of ClusterState that hold the
+run at each step. Until it ends, the run is also in `live_runs`.
 
     QUEUED: waits for its turn
       │
@@ -68,10 +69,10 @@ def admit(
     member: str = "",
     flow: str | None = None,
 ) -> bool:
-    """Apply the overlap policy to a slot. The slot becomes a run (True), or a ledger entry that says why not (False).
+    """Apply the overlap policy to a slot. Returns True if the slot gets a run, or False if it is recorded as skipped.
 
-    `granting`: whether this command may start the new run. False: a later command starts it. A command can start only
-    one attempt, and this command may still have to start another run. `flow`: see `enqueue`.
+    `granting`: whether the current command may start the new run. A command can start only one attempt. So pass False
+    if the command may still have to start another run; a later command then starts the new run. `flow`: see `enqueue`.
     """
     assert run_id not in state.runs, "a slot gets at most one run"
     policy = job.definition.flow.overlap if flow is None and state.level >= ledger.FLOWS_LEVEL else None
@@ -92,8 +93,9 @@ def admit(
 
 
 def _make_way(state: ClusterState, job: Job, run_id: str) -> str:
-    """Apply the overlap policy to the live runs of the job. Returns why the new run is skipped. Empty: it is not
-    skipped.
+    """Apply the overlap policy to the live runs of the job. With overlap = replace, this cancels them.
+
+    Returns why the new run must be skipped, or "" if it can be created.
     """
     why_not = overlap_obstacle(state, job)
     if not why_not and job.definition.overlap is Overlap.REPLACE:
@@ -103,7 +105,7 @@ def _make_way(state: ClusterState, job: Job, run_id: str) -> str:
 
 
 def overlap_obstacle(state: ClusterState, job: Job) -> str:
-    """Return why the job's overlap policy would skip a new run. Empty: it would not. Changes nothing."""
+    """Return why the job's overlap policy would skip a new run, or "" if it would allow one. Changes nothing."""
     has_room = len(state.live_runs.get(job.uid, ())) < LIVE_RUNS_PER_JOB_MAX
     if job.definition.overlap is Overlap.ALLOW and job.definition.mode is not Mode.QUEUE and has_room:
         return ""  # decided early, because looking at each live run takes time
@@ -124,7 +126,7 @@ def _overlapping_runs(state: ClusterState, job: Job) -> list[Run]:
 
 
 def _make_way_for_flow(state: ClusterState, job: Job, policy: Overlap, run_id: str) -> str:
-    """Apply the job's `flow.overlap` to its live flows. Returns why no new flow begins. Empty: a new flow begins."""
+    """Apply the job's `flow.overlap` to its live flows. Returns why a new flow cannot begin, or "" if it can."""
     live = state.live_flows.get(job.uid, ())
     queued = sum(1 for flow_id in live if flow_id in state.runs and not has_begun(state.runs[flow_id]))
     decision = admission(policy, live=len(live), queued=queued)
@@ -163,7 +165,7 @@ def enqueue(
 ) -> None:
     """Create a run behind the other live runs of the job, and start it if nothing holds it up.
 
-    `flow`: the flow to which the run belongs. None: the run begins a flow, if its job needs one. `at_once`: see
+    `flow`: the flow to which the run belongs. If None, the run begins a new flow if its job needs one. `at_once`: see
     `begin_flow`.
     """
     live = state.live_runs.get(job.uid, ())
@@ -241,8 +243,9 @@ def _blocked_by(overlap: Overlap, live: list[Run]) -> str:
 
 
 def turn_has_come(state: ClusterState, job: Job, run: Run) -> bool:
-    """Return whether it is the run's turn. Otherwise the run waits for an earlier run or flow of its job, or its item
-    waits in a message queue.
+    """Return whether it is the run's turn.
+
+    Returns False while the run waits for an earlier run or flow of its job, or while its item waits in a message queue.
 
     With overlap = allow, earlier runs do not matter.
     """
@@ -252,7 +255,7 @@ def turn_has_come(state: ClusterState, job: Job, run: Run) -> bool:
 
 
 def next_run(state: ClusterState, job_uid: str) -> str:
-    """Return the id of the run whose turn it is, among the job's live runs. Empty: all of them wait for earlier flows.
+    """Return the id of the job's live run whose turn it is, or "" if all its live runs wait for earlier flows.
 
     A run that has begun or waits for a node keeps its turn. If there is no such run, it is the turn of the first run
     that does not wait for an earlier flow.
@@ -301,7 +304,7 @@ def use_room(state: ClusterState, member_id: str) -> None:
     for run_id in tuple(islice(state.room_queues.get(member_id, ()), ROOM_TRIES_MAX)):
         if state.last_token == state.index or not room_on(state, member_id):
             return
-        if run_id in state.unplaced:  # the placement of the previous run may have ended this one
+        if run_id in state.unplaced:  # placing an earlier run in this loop may have ended this run
             place(state, state.runs[run_id])
 
 
@@ -341,7 +344,7 @@ def _take_turn_of_shard(state: ClusterState, job: Job, shard: Run) -> None:
 
 
 def shard_waits_for(state: ClusterState, shard: Run) -> str:
-    """Return why the shard's node has no room for it. Empty: the node has room, or is no longer a member."""
+    """Return why the shard's node has no room for it, or "" if the node has room or is no longer a member."""
     member, definition = state.members.get(shard.member), shard.definition
     assert definition is not None, "a shard has a definition from its creation on"
     if full := node_full(state, definition, shard.member):

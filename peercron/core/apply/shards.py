@@ -25,7 +25,7 @@ def create_shards(state: ClusterState, job: Job, run: Run, candidates: Sequence[
 
     In mode contend, only offer the run to the nodes. Each node gets its shard when it accepts.
 
-    False: the run cannot begin, because none of the nodes that the job names in `order` is among the candidates.
+    Returns whether the run has begun. It cannot begin if none of the nodes in the job's `order` is a candidate.
     """
     definition = run.definition or job.definition
     if definition.mode is Mode.CONTEND:
@@ -36,7 +36,8 @@ def create_shards(state: ClusterState, job: Job, run: Run, candidates: Sequence[
     if not members:
         return False
     if definition.sync and state.level >= ROOM_LEVEL:
-        # All such runs take their places on the nodes in the same order, that of the node ids: see `shard_before`.
+        # Runs with `sync` all occupy their nodes in the order of the node ids, so that two runs cannot deadlock on full
+        # nodes. See `shard_before`.
         members.sort(key=lambda member: member.info.id)
     parent = _begin(state, run, job, shards=len(members))
     for n, member in enumerate(members):

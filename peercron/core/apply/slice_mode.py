@@ -28,7 +28,7 @@ NO_SESSION = 0
 
 
 def arrange(state: ClusterState, job: Job) -> bool:
-    """Assign the slices of the job to the nodes of the current roster. False: nothing has changed.
+    """Assign the job's time slices to the current nodes. Returns whether the assignment has changed.
 
     The first slices of a job begin at its cursor, because earlier slots are already decided.
     """
@@ -45,7 +45,7 @@ def arrange(state: ClusterState, job: Job) -> bool:
 
 
 def arrange_slices(state: ClusterState, command: ArrangeSlices) -> Verdict:
-    """For all jobs that have slices, assign the slices to the current roster. Returns how many jobs have changed."""
+    """For all jobs that have slices, assign the slices to the current nodes. Returns how many jobs have changed."""
     if command.roster_revision != state.roster_revision:
         return refuse(state.index, Refusal.STALE_PLAN, "stale_roster", state.roster_revision)
     changed = 0
@@ -60,7 +60,8 @@ def arrange_slices(state: ClusterState, command: ArrangeSlices) -> Verdict:
 def rename(state: ClusterState, names: Mapping[str, str]) -> None:
     """Rename nodes in the assignments (old name -> new name), so that they keep their slices.
 
-    Jobs that list their nodes are left out, because a name in such a list means the node that has this name now.
+    Jobs with an explicit `nodes` list are not changed, because a name in that list refers to whichever node has this
+    name now.
     """
     for uid, slices in state.slices.items():
         job = state.jobs.get(uid)

@@ -1,7 +1,7 @@
 """Restoring a snapshot: it is uploaded in parts, and one command then replaces the cluster's data with it.
 
-Until that command, the data stays as it is, and the upload can begin again at any time. Only a forced restore cancels
-all runs first, with EndRuns.
+Until that command, the data stays as it is, and the upload can begin again at any time. The exception is a forced
+restore, which first cancels all runs with EndRuns.
 
 The snapshot replaces all tables of ClusterState except those in KEPT. Some rows of the snapshot depend on members or
 attempts of the old cluster, in which it was taken. `_release_old_cluster` must remove or update these rows.
@@ -35,7 +35,8 @@ from peercron.core.model.snapshot_restore import Stage
 from peercron.core.reasons import CODES_LEVEL, coded
 from peercron.units import counted
 
-#: Counters that never go back: after a restore, they are at least as large as in the cluster and in the snapshot.
+#: Counters that never decrease. After a restore, each is at least the larger of its value before the restore and its
+#: value in the snapshot.
 GROWING: Final = frozenset({"index", "now_ms", "last_token", "generation"})
 #: Fields that the snapshot does not replace: the counters above, and what belongs to the running cluster.
 KEPT: Final = GROWING | frozenset({
@@ -53,8 +54,8 @@ KEPT: Final = GROWING | frozenset({
 })  # fmt: skip
 DIGEST_BYTES: Final = 32
 LOST: Final = coded("restored_over")
-#: From this feature level on, a restore marks only the live attempts in the snapshot as lost, and not the new attempts
-#: that it starts in their place.
+#: From this feature level on, a restore marks only the snapshot's live attempts as lost. At older levels, it can also
+#: mark the new attempts that it starts to replace them.
 LOST_ONCE_LEVEL: Final = 3
 ENDING: Final = coded("ended_for_restore")
 
@@ -84,7 +85,7 @@ def begin_restore(state: ClusterState, command: BeginRestore) -> Verdict:
 
 
 def stage_snapshot(state: ClusterState, command: StageSnapshot) -> Verdict:
-    """Store one part of the snapshot. Returns the number of the part."""
+    """Store one part of the snapshot. Returns the part's sequence number."""
     stage, size = state.stage, len(command.data)
     if stage is None or stage.restore_id != command.restore_id:
         return _not_under_way(state, command.restore_id)
@@ -151,7 +152,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     """Replace the tables of the running cluster with those of a snapshot. Do not use `restored` afterwards.
 
     Each job continues at its cursor in the snapshot, so its misfire policy decides about the slots since the snapshot.
-    Everything is prepared in `restored` first, so an exception on the way leaves the state unchanged.
+    All changes are made in `restored` first, so `state` stays unchanged if one of them raises an exception.
     """
     tokens = state.tokens or restored.tokens
     names = restored.former_names | {member_id: member.info.name for member_id, member in restored.members.items()}
@@ -199,7 +200,7 @@ def _release_old_cluster(restored: ClusterState) -> None:
     drop_waiters_of_member(restored, None)
     lost: Iterable[str] = (run_id for held in tuple(restored.live_attempts.values()) for run_id in tuple(held))
     if restored.level >= LOST_ONCE_LEVEL:
-        lost = tuple(lost)  # list them now, before `lose_attempt` begins new attempts, which are not lost
+        lost = tuple(lost)  # copy now, so that the retries that `lose_attempt` starts are not included
     for run_id in lost:
         lose_attempt(restored, restored.runs[run_id], LOST)
     for job_uid in tuple(restored.live_runs):

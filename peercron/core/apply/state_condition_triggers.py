@@ -14,8 +14,9 @@ from peercron.core.reasons import coded
 
 
 def evaluate_conditions(state: ClusterState, namespace: str, key: str) -> dict[str, bool]:
-    """Return job uid -> whether its condition holds, for all jobs whose condition reads this key. Call this before the
-    key changes.
+    """Evaluate the conditions of all jobs that depend on this key. Returns job uid -> whether the condition is true.
+
+    Call this before the key changes, and pass the result to `run_if_now_true` afterwards.
     """
     listeners = state.listening.get(key_topic(namespace, key))
     return {uid: _holds(state, uid) for uid in listeners} if listeners else {}

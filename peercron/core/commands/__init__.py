@@ -1,8 +1,9 @@
-"""Commands: requests to change the replicated state, as plain data. `core.apply` has a function for each.
+"""Commands: requests to change the replicated state, as plain data. `core.apply` has a handler for each.
 
 A command is applied as a whole or refused as a whole. A refusal changes nothing, with two exceptions: a late
-`AttemptFinished` leaves a note on its attempt, and a bug can stop a command halfway. The leader stamps each batch of
-commands with the time, which never goes back.
+`AttemptFinished` leaves a note on its attempt, and a bug can stop a command halfway.
+
+The leader adds a timestamp to each batch of commands. Time in the state never goes back.
 """
 
 from __future__ import annotations
@@ -230,7 +231,7 @@ Command = (
 @quick_init
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """A command with its sender. If the sender repeats the proposal, it gets the first result again."""
+    """A command with its sender. A repeated proposal is not applied again, but gets the original result."""
 
     #: The member that sends the command, and the session of this member.
     member: str

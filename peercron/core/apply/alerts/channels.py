@@ -1,4 +1,4 @@
-"""Alert channels: their settings, and whether their messages were sent."""
+"""Alert channels: stores their settings, and records whether their messages were sent."""
 
 from __future__ import annotations
 
@@ -57,7 +57,9 @@ def set_channel(state: ClusterState, command: SetChannel) -> Verdict:
 
 
 def delete_channel(state: ClusterState, command: DeleteChannel) -> Verdict:
-    """Delete a channel. Refused while a job uses it, or while it gets alerts about the cluster itself."""
+    """Delete a channel. The command is refused while a job uses the channel, or while it gets alerts about the cluster
+    itself.
+    """
     name = command.name
     if name not in state.channels:
         return refuse(state.index, Refusal.NOT_FOUND, "no_channel", name)
@@ -79,10 +81,11 @@ def route_alerts(state: ClusterState, command: RouteAlerts) -> Verdict:
 
 
 def begin_message(state: ClusterState, command: BeginMessage) -> Verdict:
-    """Begin a message with the notices that wait for a channel, up to notice number `through`. If a message is being
-    sent already, keep that message instead.
+    """Mark the channel's waiting notices, up to number `through`, as one message that is being sent.
 
-    Returns the number of the last notice in the message.
+    If the channel is already sending a message, nothing changes.
+
+    Returns the sequence number of the last notice in the message that is being sent.
     """
     channel = state.channels.get(command.name)
     if channel is None:
@@ -96,8 +99,8 @@ def begin_message(state: ClusterState, command: BeginMessage) -> Verdict:
 def record_delivery(state: ClusterState, command: RecordDelivery) -> Verdict:
     """Record whether a message was sent. `through`: the number of the last notice in the message.
 
-    Returns the number of notices that were removed: after a success, those of the message; after a failure, those that
-    have waited too long.
+    Returns how many notices were removed. A success removes the notices of the message. A failure removes the notices
+    that have waited longer than NOTICE_AGE_MS_MAX.
     """
     channel, waiting = state.channels.get(command.name), state.notices.get(command.name, {})
     if channel is None:
@@ -128,7 +131,9 @@ def record_delivery(state: ClusterState, command: RecordDelivery) -> Verdict:
 
 
 def record_ping(state: ClusterState, command: RecordPing) -> Verdict:
-    """Record that a job's `ping` URL was requested for a run. A request that is due for a later run stays due."""
+    """Record that a job's `ping` URL was requested for a run. If a later run has succeeded meanwhile, the ping for the
+    later run stays pending.
+    """
     if state.pings.get(command.job_uid) == command.run_id:
         del state.pings[command.job_uid]
     return Done(state.index)

@@ -1,4 +1,4 @@
-"""Opens and closes problems, and adds notices of them to the alert channels."""
+"""Opens and closes problems, such as a failing job or a lost node, and queues notices about them for alert channels."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ from peercron.core.reasons import coded_again, shortened, stored
 
 #: From this feature level on, the state stores problems, and the notices about them.
 ALERTS_LEVEL = 3
-#: Outcomes of runs that open a problem. CANCELLED is missing, because somebody wanted the run to end.
+#: Outcomes of runs that open a problem. CANCELLED is not included, because somebody wanted the run to end.
 FAILURES = frozenset({RunState.FAILED, RunState.TIMED_OUT, RunState.LOST})
 #: Problems that end when the job succeeds.
 _ENDED_BY_SUCCESS = (ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.NO_SUCCESS)
 #: If a problem whose kind is in _CAN_BE_BRIEF ends within this time, its notices are withdrawn, unless one was sent
 #: already.
 BRIEF_MS = 60_000
-#: The kind MISSED, and all kinds of problems that are not about a job.
+#: Kinds of problems to which BRIEF_MS applies: MISSED, and every kind whose subject is not a job.
 _CAN_BE_BRIEF = frozenset({ProblemKind.MISSED, *ProblemKind}) - (OF_JOBS - {ProblemKind.MISSED})
 
 
@@ -46,7 +46,7 @@ def problem_id(kind: ProblemKind, subject: str) -> str:
 def note_run(state: ClusterState, run: Run) -> None:
     """Open or close the problems of a job after one of its runs has ended.
 
-    After a success, a request to the job's URL `ping` is due, if the job has one.
+    If the run succeeded and the job has a `ping` URL, also record that the leader must request this URL.
     """
     job = state.jobs.get(run.job_uid)
     if job is None or state.level < ALERTS_LEVEL:
@@ -58,7 +58,7 @@ def note_run(state: ClusterState, run: Run) -> None:
             for kind in _ENDED_BY_SUCCESS:
                 close_problem(state, kind, job.key)
     elif run.state in FAILURES:
-        state.pings.pop(job.uid, None)  # an earlier success must not be reported to the URL `ping` now
+        state.pings.pop(job.uid, None)  # drop a pending ping: it would report success after this failure
         reason = run.reason or (run.tries[-1].reason if run.tries else "")
         open_problem(state, ProblemKind.FAILED, job.key, run_id=run.id, reason=reason)
 
@@ -71,9 +71,9 @@ def note_missed_slot(state: ClusterState, job_uid: str, run_id: str, reason: str
 
 
 def note_flow(state: ClusterState, job: Job, *, run_id: str, reason: str) -> None:
-    """After a flow of a job has ended, open the job's problem FLOW if a run of the flow has failed, else close it.
+    """After a flow has ended, open the job's FLOW problem if a run of the flow failed. Otherwise close that problem.
 
-    `run_id`: the run that has failed. Empty: none.
+    `run_id`: the run that failed, or "" if no run failed.
     """
     if run_id:
         open_problem(state, ProblemKind.FLOW, job.key, run_id=run_id, reason=reason)
@@ -164,8 +164,9 @@ def _tell_what_is_due(state: ClusterState, problem: Problem) -> None:
 
 
 def close_problem(state: ClusterState, kind: ProblemKind, subject: str) -> None:
-    """Close a problem, and add a notice of its end for each channel that has a notice of its beginning. If the problem
-    was brief and none of its notices was sent yet, remove these notices instead.
+    """Close a problem, and add a RECOVERED notice for each channel that was notified of the problem.
+
+    If the problem was brief (see BRIEF_MS) and none of its notices was sent yet, withdraw its notices instead.
     """
     problem = state.problems.pop(problem_id(kind, subject), None)
     if problem is None or not problem.told:
@@ -234,7 +235,8 @@ def _withdraw(
 ) -> bool:
     """Remove the waiting notices of a problem. If one was sent or is being sent, remove none and return False.
 
-    `waiting`: the result of `_waiting_notices` for each channel, if the caller withdraws the notices of many problems.
+    `waiting`: the result of `_waiting_notices` for each channel. A caller that withdraws the notices of many problems
+    passes it, so that it is computed only once.
     """
     channels = [name for name in problem.told if name in state.channels]
     waiting = waiting if waiting is not None else {name: _waiting_notices(state, name) for name in channels}
@@ -248,7 +250,7 @@ def _withdraw(
 
 
 def forget_told(state: ClusterState, channel: str, notice: Notice) -> None:
-    """Record that a channel does not know of an open problem, because the notice of its opening was never sent."""
+    """If the unsent `notice` is an OPENED notice, mark the channel as not yet notified of the problem."""
     name = problem_id(notice.problem.kind, notice.problem.subject)
     problem = state.problems.get(name)
     if problem is not None and notice.kind is NoticeKind.OPENED:
@@ -257,7 +259,7 @@ def forget_told(state: ClusterState, channel: str, notice: Notice) -> None:
 
 
 def drop_notice(state: ClusterState, name: str, number: int) -> None:
-    """Remove a notice that was sent, or will not be sent any more."""
+    """Remove a notice from the queue of channel `name`, because the notice was sent or discarded."""
     waiting = state.notices[name]
     del waiting[number]
     state.channels[name] = replace(state.channels[name], told=max(number, state.channels[name].told))

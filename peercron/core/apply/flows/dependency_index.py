@@ -1,4 +1,4 @@
-"""The index of jobs by their upstream jobs. The module `followers` uses it to pass on the outcome of a run."""
+"""Maps each job to its downstream jobs (`state.followers`), so that the outcome of a run can be passed on to them."""
 
 from __future__ import annotations
 
@@ -14,8 +14,9 @@ from peercron.core.reasons import coded
 
 
 def flaw_of_dependencies(state: ClusterState, wanted: Mapping[str, Definition], gone: Collection[str]) -> str:
-    """Return what would be wrong with the dependencies if the `wanted` definitions were stored and the jobs in `gone`
-    deleted. Empty: nothing.
+    """Check the dependencies as they would be after storing the `wanted` definitions and deleting the jobs in `gone`.
+
+    Returns the first error, or "" if there is none.
 
     Upstream jobs must exist, dependencies must have no cycle, and the number of downstream jobs of a job is limited.
     """
@@ -37,11 +38,13 @@ def flaw_of_dependencies(state: ClusterState, wanted: Mapping[str, Definition], 
 
 
 def follow_upstreams(state: ClusterState, job: Job, before: Definition | None) -> None:
-    """Index the job under the upstream jobs of its definition. `before`: its previous definition; None: the job is new.
+    """Index the job under the upstream jobs of its definition.
+
+    `before`: the job's previous definition, or None if the job is new.
 
     If the dependencies have changed, the job loses the outcomes that it has received from upstream jobs so far. Live
-    flows that have not reached the job yet follow the new dependencies at once. Upstream jobs that have already ended
-    in such a flow count too.
+    flows that have not reached the job yet follow the new dependencies at once. If a new upstream job has already ended
+    in such a flow, its outcome counts toward the job's `require`.
     """
     old, new = before.after if before is not None else (), job.definition.after
     if before is not None and (old, before.require) == (new, job.definition.require):

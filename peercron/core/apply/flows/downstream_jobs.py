@@ -29,8 +29,8 @@ from peercron.core.reasons import coded
 def notify_followers(state: ClusterState) -> None:
     """Start or skip the downstream jobs of runs that the current command has ended, and of slots that got no run.
 
-    Call this after all other changes of the command. A downstream job that is skipped has an outcome too, and the end
-    of a flow lets the next flow begin. So this function repeats until nothing is left.
+    Call this after all other changes of the command. Skipping a downstream job produces another outcome, and the end of
+    a flow lets the next flow begin. So this function repeats until all outcomes have been passed on.
     """
     events, touched, left = Counter[str](), dict[str, None](), STEPS_TOLD_MAX
     rewired, state.rewired = frozenset(state.rewired), []
@@ -117,7 +117,7 @@ def start_step(state: ClusterState, flow: Flow, job: Job, events: Counter[str]) 
 
 
 def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
-    """Return why a step whose turn has come does not run. Empty: it runs."""
+    """Return why a step that is due cannot run, or "" if it can."""
     if flow.cancelled:
         return coded("flow_cancelled")
     if job.paused or state.paused:
@@ -128,7 +128,7 @@ def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
 def _skip_later_steps(state: ClusterState, end: End, events: Counter[str], most: int) -> int:
     """Record a skipped slot for the later jobs of a flow, because the first job got no run.
 
-    Returns the number of these jobs, which is at most `most`.
+    Handles no more than `most` jobs, and returns how many it handled.
     """
     steps = list(steps_behind(state, end.job_key))[:most] if end.job_key in state.job_uids else []
     for key in steps:
@@ -143,7 +143,7 @@ def _skip_later_steps(state: ClusterState, end: End, events: Counter[str], most:
 
 
 def _record_outcome(state: ClusterState, job: Job, end: End, events: Counter[str]) -> None:
-    """Record the outcome of an upstream job. Run or skip the downstream `job` when it has all outcomes that it needs.
+    """Record the outcome of an upstream job. Run or skip the downstream `job` once it has the outcomes that it needs.
 
     This is the rule for jobs whose upstream jobs belong to different flows, and for runs that belong to no flow.
     """

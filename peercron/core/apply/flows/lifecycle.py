@@ -24,10 +24,11 @@ _WAITING = frozenset({Overlap.QUEUE_ONE, Overlap.QUEUE_ALL})
 
 
 def begin_flow(state: ClusterState, job: Job, run_id: str, slot_ms: int, given: Params, *, at_once: int = 0) -> str:
-    """Begin a flow with this run, and return the flow's id. Empty: the job needs no flow, because it has neither
-    downstream jobs nor `flow` settings.
+    """Begin a flow with this run, and return the flow's id.
 
-    `at_once`: how many flows of the job can run at the same time. 0: as the job's `flow` says.
+    Returns "" and begins no flow if the job has neither downstream jobs nor `flow` settings.
+
+    `at_once`: how many flows of the job can run at the same time. If 0, the job's `flow.overlap` decides.
     """
     policy = job.definition.flow
     if state.level < FLOWS_LEVEL or (job.key not in state.followers and policy == SIDE_BY_SIDE):
@@ -111,7 +112,7 @@ def close_flow(state: ClusterState, flow: Flow) -> None:
 
 
 def reopen_flow(state: ClusterState, flow_id: str) -> Flow | None:
-    """Return the flow, and make it live again if it has ended. None: the flow is unknown or was dropped."""
+    """Return the flow, and make it live again if it has ended. Returns None if it is unknown or was dropped."""
     if flow_id in state.flows:
         return state.flows[flow_id]
     known = find_flow(state, flow_id)
@@ -144,7 +145,10 @@ def forget_steps(state: ClusterState, flow: Flow, keys: Iterable[str]) -> None:
 
 
 def flow_to_repeat(state: ClusterState, job: Job, run_id: str) -> str:
-    """Return the id of the flow of an ended run or slot. Empty: it belongs to no flow that is kept. Changes nothing."""
+    """Return the id of the flow of an ended run or slot.
+
+    Returns "" if it had no flow, or if the flow is no longer stored. Does not change the state.
+    """
     run = find_run(state, run_id)
     flow_id = run.flow if run is not None else flow_of_slot(state, job, run_id)
     return flow_id if flow_id and state.level >= FLOWS_LEVEL and find_flow(state, flow_id) is not None else ""

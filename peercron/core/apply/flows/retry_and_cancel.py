@@ -19,8 +19,8 @@ from peercron.core.reasons import coded
 def retry_flow(state: ClusterState, command: RetryFlow) -> Verdict:
     """Run steps of a flow again, in the same flow and slot. Returns the number of these steps.
 
-    If the command names a step, this step runs whatever the outcome of the steps before it, because the user may have
-    repaired what failed there.
+    If the command names a step, that step runs even if earlier steps failed, because the user may have repaired the
+    failure by hand.
     """
     again = steps_of_retry(state, command)
     if isinstance(again, Refused):
