@@ -23,8 +23,8 @@ def pages(
 ) -> Iterator[list[Row]]:
     """Yield the pages of a list of the API, one after another. The first page may be empty.
 
-    `key`: key of the rows in a response. `most`: maximum number of rows. `answers`: a list to which each response
-    is added.
+    `key` is the field of a response that holds the rows. At most `most` rows are yielded in total. If `answers` is
+    given, each whole response is appended to it.
     """
     place: dict[str, Any] = {}
     count = 0

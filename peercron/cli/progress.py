@@ -17,7 +17,7 @@ STEPS = 100
 
 
 def with_progress(pieces: Iterable[bytes], label: str, total: int | None = None) -> Iterator[bytes]:
-    """Yield the pieces, and show how many bytes have passed. If `total` is known, a bar is shown too."""
+    """Yield the pieces, and show the number of bytes transferred. If `total` is known, show a progress bar too."""
     if not sys.stderr.isatty():
         yield from pieces
         return

@@ -61,7 +61,7 @@ def _milliseconds(duration_s: float | None) -> str | None:
 @click.option("--namespace", help="Only queues in this namespace.")
 @common()
 def list_queues(namespace: str | None) -> None:
-    """List all queues with the numbers of their items."""
+    """List all queues with their item counts."""
     options = options_of()
     listed = pages(options, "/v1/queues", "queues", _given(namespace=namespace))
     columns = (
@@ -138,7 +138,7 @@ def get(name: str, most: int, wait: float, visibility: float | None, ack: bool) 
 
     `peercron queue ack` needs the token.
 
-    Exit code 3 if no item is ready. With --wait: 124 if none became ready in time.
+    The exit code is 3 if no item is ready. With --wait, it is 124 if no item became ready in time.
     """
     from socket import gethostname
 
@@ -212,7 +212,7 @@ _PEEK_COLUMNS = (
 @click.argument("items", nargs=-1, type=int, metavar="[ITEM]…")
 @common()
 def ack(name: str, token: int, items: tuple[int, ...]) -> None:
-    """Acknowledge items that were received under TOKEN. Without ITEM: all of them."""
+    """Acknowledge items that were received with TOKEN (default: all of them)."""
     _settle(name, ":ack", {"token": token, "items": list(items)}, "acknowledged")
 
 
@@ -224,7 +224,7 @@ def ack(name: str, token: int, items: tuple[int, ...]) -> None:
 @click.option("--reason", help="Why the items go back. `queue peek -o wide` shows it.")
 @common()
 def nack(name: str, token: int, items: tuple[int, ...], delay: float | None, reason: str | None) -> None:
-    """Put items that were received under TOKEN back into the queue. Without ITEM: all of them.
+    """Return items that were received with TOKEN to the queue (default: all of them).
 
     After its last attempt, an item becomes a dead letter instead.
     """
@@ -256,7 +256,7 @@ def peek(name: str, count: int) -> None:
 @yes_option
 @common()
 def purge(name: str, yes: bool) -> None:
-    """Delete all items of a queue, also those that are in flight."""
+    """Delete all items of a queue, including those in flight."""
     options = options_of()
     confirm(f"delete all items of queue {name}?", yes=yes)
     row = options.connection().request("DELETE", queue_path(name, "/items")).json

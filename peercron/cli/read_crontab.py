@@ -1,6 +1,6 @@
 """Reads a crontab for `peercron crontab`.
 
-Finds out its kind, user, host and time zone, which the file does not contain.
+Also determines what the file itself does not state: whether it is a system crontab, and its user, host and time zone.
 """
 
 from __future__ import annotations
@@ -50,10 +50,10 @@ class CrontabFile:
 
 
 def read_crontab(file: str, about: dict[str, Any]) -> CrontabFile:
-    """Read and convert a crontab. `about` has the options of the command line.
+    """Read and convert a crontab. `about` holds the command-line options.
 
-    Raises ConfigError if the file cannot be read, or if it is unclear whether it is the crontab of a user or of the
-    system, or which time zone it uses.
+    Raises ConfigError if the file cannot be read, or if its kind (user or system crontab) or its time zone cannot be
+    determined.
     """
     from peercron.crontab import Options, convert
     from peercron.crontab.host_timezone import HostTimezone, host_timezone

@@ -34,9 +34,10 @@ def recover(*, force_new_cluster: bool, data_dir: Path, confirm: str | None) -> 
     """Start a new cluster from one node if the majority is lost.
 
     The new cluster lacks the changes that this node had not received yet. So use this only if the other members cannot
-    come back. Without --force-new-cluster the command only shows what the data directory has.
+    come back. Without --force-new-cluster the command only shows what is in the data directory.
     """
-    # The import contracts forbid an import statement here, so that other commands never load the consensus code.
+    # Other commands must never load the consensus code, so the import contracts in pyproject.toml forbid a normal
+    # import statement here.
     survivor = import_module("peercron.daemon.recovery").SurvivingMember(data_dir)
     try:
         found = survivor.findings

@@ -1,4 +1,4 @@
-"""peercron reload: lets nodes import their Python modules again."""
+"""peercron reload: makes nodes import their Python modules again."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from peercron.cli.errors import FAILED, OK
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, Row, print_record, print_rows
 
-#: Extra time for the response, because the nodes import the modules first.
+#: Added to the request timeout, because the nodes respond only after they have imported the modules.
 ANSWER_S = 100.0
 COLUMNS = (
     Column("NODE", lambda row: row["node"]),
@@ -27,10 +27,10 @@ COLUMNS = (
 def reload_modules(node: str | None) -> int:
     """Let the nodes import their Python modules again.
 
-    These are the modules of --import. New runs get the new code. Active runs finish with the old code. If a module
-    cannot be imported, its jobs stay as they are.
+    These are the modules that the node option --import names. New runs get the new code. Active runs finish with the
+    old code. If a module cannot be imported, its jobs stay as they are.
 
-    Exit codes: 0 all modules are imported, 1 a module or a node failed.
+    Exit codes: 0 if all modules were imported, 1 if a module or a node failed.
     """
     options = options_of()
     body = {"node": node} if node else {}

@@ -19,9 +19,9 @@ Row = dict[str, Any]
 
 
 def watch_keys(connection: Connection, namespace: str, prefix: str, after: int | None) -> Iterator[Row]:
-    """Yield every change of the keys with this prefix, without end. `after`: the index to start after; None: now.
+    """Yield every change to the keys with this prefix, indefinitely.
 
-    Raises the errors of `follow`.
+    Starts after the log index `after`, or now if `after` is None. Raises the same errors as `follow`.
     """
     path, params = f"/v1/state/{quote(namespace, safe='')}/", {"watch": "1", "prefix": prefix}
     start = {} if after is None else {"from": str(after)}
@@ -36,14 +36,14 @@ def follow(
     start: Mapping[str, str],
     place_of: Callable[[Row], object],
 ) -> Iterator[Row]:
-    """Yield every row of a stream, without end. If a node fails, the next one continues.
+    """Yield every row of a stream, indefinitely. If a node fails, resume the stream at the next node.
 
     Args:
-        connection: its addresses are asked in order.
+        connection: the connection to the cluster. Its addresses are tried in order.
         path: the path of the stream.
         params: query parameters of every request.
         start: further parameters of the first request, which say where the stream starts.
-        place_of: returns where the stream can be resumed after a row. None: it cannot be resumed there.
+        place_of: takes a row and returns the position from which to resume after it, or None if the row has none.
 
     Raises:
         Unreachable, NoLeader: no node could start the stream. After the first row, these errors are retried.

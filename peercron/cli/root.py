@@ -124,7 +124,7 @@ class RootGroup(LazyGroup):
 
 
 def _accept_all_characters() -> None:
-    """Make stdout escape the characters that its encoding does not have. Otherwise most commands would fail."""
+    """Make stdout escape the characters that it cannot encode. Otherwise most commands would fail to print."""
     if isinstance(sys.stdout, TextIOWrapper) and sys.stdout.encoding.lower() != "utf-8":
         sys.stdout.reconfigure(errors="backslashreplace")
 

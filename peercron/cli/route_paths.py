@@ -1,6 +1,6 @@
 """Paths of the HTTP routes that the commands call.
 
-The functions import the client when a path is needed, and not before: `peercron --help` must start fast.
+The functions import the client library lazily, so that `peercron --help` starts fast.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ RUNS = 20
 
 
 class WaitedTooLong(Exception):
-    """The time limit of --wait is over. The run continues."""
+    """Raised when the time limit of --wait has expired. The run itself continues."""
 
 
 def follow_run(options: Options, run_id: str, wait_s: float | None) -> int:
@@ -42,7 +42,7 @@ def follow_run(options: Options, run_id: str, wait_s: float | None) -> int:
 def run_exit_code(run: Mapping[str, Any]) -> int:
     """Return 0 for a success, otherwise the exit code of the last attempt, but at most 125.
 
-    Returns 1 if a run without success has no exit code above 0.
+    Returns 1 if the run did not succeed and its exit code is missing, 0 or negative.
 
     >>> run_exit_code({"state": "failed", "attempts": [{"exit_code": 3}]})
     3
@@ -96,7 +96,7 @@ def print_output(options: Options, run_id: str, *, follow: bool = False, attempt
 
 
 def _print_shards(options: Options, run: Mapping[str, Any]) -> None:
-    """Print the output of each node of a run that several nodes share."""
+    """If several nodes share the run, print the output of each node's shard."""
     for shard in run.get("shards", ()):
         print_line(f"--- {shard['id']}  {shard['node']}", err=True)
         print_output(options, shard["id"])

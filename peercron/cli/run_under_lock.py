@@ -27,7 +27,7 @@ from peercron.clock import LeaseClock
 from peercron.errors import ConfigError, PeercronError, Refused, Unreachable
 from peercron.exec_errors import explain_exec_error
 
-#: After SIGTERM the command has a fifth of the TTL to end, but at most GRACE_S_MAX.
+#: After SIGTERM, the command gets GRACE_SHARE of the lock's TTL to exit, but at most GRACE_S_MAX seconds.
 GRACE_S_MAX = 5.0
 GRACE_SHARE = 0.2
 #: Safety margin, as a share of the TTL, because our clock and the leader's may differ. The command must be dead this
@@ -35,7 +35,7 @@ GRACE_SHARE = 0.2
 SAFETY_SHARE = 0.05
 #: Maximum time for which one request waits at a node. A longer --wait takes several requests.
 WAIT_S_MAX = 600.0
-#: A node that is silent for this long during a wait may be gone: the request is sent again.
+#: If a waiting acquire request gets no answer for this long, it is sent again, because the node may be down.
 ASK_AGAIN_S = 15.0
 #: Pause after a failed request to acquire or renew the lock.
 PAUSE_S = 0.2
@@ -46,8 +46,8 @@ FORWARDED = (signal.SIGTERM, signal.SIGHUP, signal.SIGINT)
 class HeldLock:
     """One lock that this program holds.
 
-    The TTL counts from the time at which the request to acquire or renew the lock is sent. It also runs while this
-    machine is suspended.
+    The TTL starts when the request to acquire or renew the lock is sent. Time in which this machine is suspended counts
+    toward the TTL.
 
     Args:
         options: the options of the command, with the addresses of the cluster.
@@ -72,7 +72,8 @@ class HeldLock:
     def acquire(self) -> None:
         """Acquire the lock.
 
-        Raises Refused with the code "locked" if the lock is not free in time. Also raises the errors of its requests.
+        Raises Refused with the code "locked" if the lock does not become free within `wait_s`. May also raise the
+        errors of `Connection.request`.
         """
         deadline_s = self._clock.monotonic() + self._wait_s
         late = False
@@ -81,7 +82,7 @@ class HeldLock:
             left_s = max(0.0, min(WAIT_S_MAX, deadline_s - sent_s))
             body = self._body | {"ttl": self.ttl_s, "wait": left_s}
             try:
-                # `again` is safe: a repeated request keeps its place in the queue, also if it goes to another node.
+                # `again=True` is safe: a repeated request keeps its place in the queue, even at another node.
                 answer = self._connection.request(
                     "POST", lock_path(self._name, ":acquire"), body, answer_s=min(left_s, ASK_AGAIN_S), again=True
                 ).json
@@ -93,8 +94,8 @@ class HeldLock:
             self.token, self.expires_at_s = answer["token"], sent_s + answer["expires_in"]
             if self.left_s > 0:
                 return
-            # The answer took so long that another client may hold the lock. So send the request again, at least once:
-            # it renews the grant, or waits in the queue again.
+            # The answer took so long that another client may hold the lock by now. So repeat the request at least once.
+            # That renews the lock if we still hold it, and otherwise puts us back in the lock's queue.
             if late and self._clock.monotonic() >= deadline_s:
                 slow = f"answers take longer than --ttl {self.ttl_s:g}s"
                 raise Unreachable(f"{self.key} was granted, but {slow}; use a longer --ttl")
@@ -111,9 +112,9 @@ class HeldLock:
         return not isinstance(error, ConfigError) and left_s >= 0
 
     def renew(self) -> bool:
-        """Renew the lock. Returns False if the lock is lost for certain.
+        """Try to renew the lock. Returns False only if the cluster answers that the lock is lost.
 
-        The request gets at most half of the time that is left, so that a second try is possible.
+        The request times out after at most half of the lock's remaining time, so that a second try is possible.
         """
         sent_s = self._clock.monotonic()
         timeout_s = max(0.05, min(self._timeout_s, (self.expires_at_s - sent_s) / 2))
@@ -155,7 +156,7 @@ class HeldLock:
 
 
 def run_under_lock(lock: HeldLock, command: Sequence[str]) -> int:
-    """Run the command, and return its exit code as shells do.
+    """Run the command and return its exit code. As in a shell, the code is 128 + N if signal N killed the command.
 
     Returns 1 if the command was ended because the lock was lost.
     """
@@ -228,8 +229,8 @@ def _renew_until_ended(lock: HeldLock, child: subprocess.Popen[bytes], watchdog:
             watchdog.send_deadline()
             pause_s = lock.ttl_s / 3 if lock.expires_at_s > before_s else PAUSE_S
         else:
-            # The command has ended by itself, or the watchdog has ended it because this process was suspended. The
-            # watchdog does so when `left_s` falls to -grace_s / 2. From then on, the lock counts as lost.
+            # Either the command exited by itself, or the watchdog ended it while this process was suspended. The
+            # watchdog acts when SIGTERM is half a grace period overdue. From then on, the lock counts as lost.
             return lock.left_s > -lock.grace_s / 2
 
 
@@ -277,7 +278,10 @@ def _owner() -> str:
 
 
 def _attempt_fields() -> dict[str, Any]:
-    """Return the run and the attempt that this program is part of, if any, so that the lock ends with the attempt."""
+    """Return the request fields that tie the lock to the current attempt, or {} if this program is not part of a run.
+
+    The cluster releases such a lock when the attempt ends.
+    """
     run_id = os.environ.get("PEERCRON_RUN_ID")
     token = os.environ.get("PEERCRON_ATTEMPT_TOKEN") or os.environ.get("PEERCRON_FENCING_TOKEN", "")
     return {"run": run_id, "attempt": int(token)} if run_id and token.isdigit() else {}
@@ -286,7 +290,7 @@ def _attempt_fields() -> dict[str, Any]:
 def _environment(lock: HeldLock) -> dict[str, str]:
     environ = dict(os.environ)
     if "PEERCRON_RUN_ID" in environ and "PEERCRON_FENCING_TOKEN" in environ:
-        # The command gets the lock's token as PEERCRON_FENCING_TOKEN. It gets the attempt's token in another variable,
-        # because it may itself call `peercron lock acquire`, which needs that token.
+        # Below, the lock's token overwrites the attempt's token in PEERCRON_FENCING_TOKEN. Save the attempt's token
+        # first, because the command needs it for a nested `peercron lock acquire`.
         environ.setdefault("PEERCRON_ATTEMPT_TOKEN", environ["PEERCRON_FENCING_TOKEN"])
     return environ | {"PEERCRON_FENCING_TOKEN": str(lock.token), "PEERCRON_LOCK": lock.key}

@@ -27,7 +27,7 @@ from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_path
 from peercron.units import counted
 
-#: How many runs `run list` prints without -n, unless it reads the history.
+#: Default of -n for `run list`. It does not apply to lists that come from the history, as with --since.
 RUNS_LISTED: Final = 50
 #: States of slots that got no run. `run list` finds such slots only in the history.
 NO_RUN: Final = frozenset({"skipped", "missed"})
@@ -103,7 +103,7 @@ def _count_attempts(row: Row) -> int:
 
 
 def _took(row: Row) -> str:
-    """Return the time from the start of the run's first attempt to the end of the run, or until now if it is live."""
+    """Return the time from the start of the run's first attempt to the end of the run, or to now if it is active."""
     from peercron.clock import SystemClock
     from peercron.units import parse_instant_ms
 

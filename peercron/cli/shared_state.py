@@ -37,7 +37,7 @@ def get(key: str) -> None:
     """Print the value of a key, byte for byte."""
     options = options_of()
     value = options.connection().request("GET", key_path(key), params=options.read_params).body
-    # On a terminal the prompt of the shell must start on a new line.
+    # On a terminal, add a final newline if it is missing, so that the shell prompt starts on its own line.
     end = b"\n" if sys.stdout.isatty() and not value.endswith(b"\n") else b""
     sys.stdout.buffer.write(value + end)
 
@@ -68,8 +68,8 @@ state.add_command(put, "put")
 def cas(key: str, revision: int, value: str | None, ttl: float | None) -> None:
     """Compare and set: write VALUE if the key still has REVISION.
 
-    REVISION 0: only if the key does not exist. Exit code 6 if the key has another revision. Without VALUE the content
-    comes from standard input.
+    With REVISION 0, write only if the key does not exist. The exit code is 6 if the key has a different revision.
+    Without VALUE the content comes from standard input.
     """
     _put(key, value, revision, ttl)
 
@@ -131,7 +131,7 @@ def rm(key: str, if_revision: int | None) -> None:
 @click.option("--prefix", default="", help="Only keys with this prefix.")
 @common()
 def list_keys(namespace: str, prefix: str) -> None:
-    """List the keys of a namespace. Without NAMESPACE: of "default"."""
+    """List the keys of a namespace. NAMESPACE defaults to "default"."""
     options = options_of()
     listed = pages(options, f"/v1/state/{quote(namespace, safe='')}/", "keys", {"prefix": prefix})
     columns = (
@@ -149,7 +149,7 @@ def list_keys(namespace: str, prefix: str) -> None:
 @click.option("--count", type=click.IntRange(1), metavar="N", help="End after this many changes.  [default: never]")
 @common()
 def watch(namespace: str, prefix: str, after: int | None, count: int | None) -> None:
-    """Print every change of the keys of a namespace. Without NAMESPACE: of "default".
+    """Print every change to the keys of a namespace. NAMESPACE defaults to "default".
 
     Changes come in order, each once. If a node fails, the output continues with the next node in --addr.
     """

@@ -72,7 +72,7 @@ def save(file: Path, force: bool) -> None:
 @_file
 @common()
 def inspect(file: Path) -> None:
-    """Check the snapshot in FILE, and show what it has. Asks no node. Exit code 1 if it is damaged."""
+    """Check the snapshot in FILE, and show a summary. Works offline. The exit code is 1 if it is damaged."""
     _print_header(options_of(), file, _verify(file))
 
 
@@ -87,7 +87,7 @@ def inspect(file: Path) -> None:
 def restore(file: Path, force: bool, yes: bool) -> None:
     """Restore the snapshot in FILE into a new cluster.
 
-    A cluster that has data refuses this unless --force is given.
+    If the cluster already has data, the restore is refused unless --force is given.
     """
     options = options_of()
     header = _verify(file)

@@ -14,7 +14,7 @@ from peercron.cli.output import Column, print_message, print_record, print_rows
 from peercron.units import counted
 
 _VOTING = frozenset({"voter", "witness"})
-#: States of the answering node itself, and of the members that it can reach.
+#: A member in one of these states is either the node that answered, or reachable from that node.
 _REACHABLE = frozenset({"up", "connected", "leader", "follower"})
 
 

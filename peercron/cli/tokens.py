@@ -25,7 +25,7 @@ _SCOPES = "\n".join(f"  {scope:<6} {allowed}" for scope, allowed in SCOPE_DESCRI
 
 
 def root_options(command: Command) -> Command:
-    """Add options for access with the secret of the nodes instead of a token."""
+    """Add the options --secret-file and --cluster, which authenticate with the cluster's secret instead of a token."""
     secret = click.option(
         "--secret-file",
         metavar="FILE",
@@ -78,8 +78,8 @@ def create(
 ) -> None:
     """Create an access token and print it. It cannot be shown again.
 
-    The first token must have the scope admin. From then on, requests need a token. This command generates the
-    token. The cluster receives and stores only its digest.
+    The first token must have the scope admin. Once it exists, requests need a token. The token is generated locally:
+    the cluster receives and stores only its digest.
     """
     from peercron.http_credentials import digest_of, fresh_token
 
@@ -141,7 +141,7 @@ def list_tokens(secret_file: str | None, cluster: str) -> None:
 @root_options
 @common()
 def revoke(name: str, open_: bool, secret_file: str | None, cluster: str) -> None:
-    """Revoke a token. Nodes that are behind may accept the token for a little longer."""
+    """Revoke a token. Nodes that lag behind the leader may accept the token for a little longer."""
     options = _with_root_access(options_of(), secret_file, cluster)
     advice = (
         "first create another admin token: `peercron token create NAME --scope admin`; if this is the only token, you "
@@ -160,7 +160,8 @@ def revoke(name: str, open_: bool, secret_file: str | None, cluster: str) -> Non
 def _written_to(out: str | None, secret: str) -> Iterator[None]:
     """Write the token to the file `out`, and then run the `with` block, which sends the token's digest to the cluster.
 
-    In this order, the token cannot get lost. Deletes the file if the cluster has certainly not stored the digest.
+    The file is written first, so that the cluster never requires a token that the user does not have. The file is
+    deleted again if the request has definitely failed. If `out` is None, only the block runs.
     """
     if out is None:
         yield
@@ -174,7 +175,7 @@ def _written_to(out: str | None, secret: str) -> Iterator[None]:
         yield
     except OutcomeUnknown:
         raise  # the cluster may have stored the token, so keep the file
-    except PeercronError:  # but not KeyboardInterrupt: after Ctrl-C the outcome is unknown, too
+    except PeercronError:  # KeyboardInterrupt is not caught: after Ctrl-C the outcome is unknown, so the file stays
         os.unlink(out)
         raise
 

@@ -1,6 +1,6 @@
 """peercron top: a live screen of jobs, runs, queues, locks and events.
 
-If a node fails, the screen continues with another one.
+If a node fails, the data is fetched from another node.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ if TYPE_CHECKING:
 
 PATH = "/v1/overview"
 JOBS = "/v1/overview/jobs"
-#: The live screen spends at most this share of its time on reading the list of jobs. So it reads long lists less often.
+#: The live screen spends at most this fraction of its time fetching the job list, so a long list refreshes less often.
 JOBS_SHARE = 0.1
-#: Of a run's output, at most this many lines are shown: the last ones.
+#: Only this many lines from the end of a run's output are shown.
 LOG_LINES = 2_000
 #: Maximum wait for an answer from one node. It is short: if a node hangs, the next one is asked soon.
 ASK_S = 2.0
@@ -60,7 +60,7 @@ def top(once: bool, every: float) -> int:
 
     The tab key switches between the list of jobs and the overview. The arrow keys select a job. The last line lists the
     other keys. Press q or Ctrl-C to quit. The screen shows the cluster as one node sees it, and works without a leader.
-    If that node fails, the screen continues with another one. -o json prints the data once.
+    If that node fails, the data is fetched from another node. -o json prints the data once.
     """
     options = options_of()
     source = OverviewSource(options)
@@ -98,7 +98,7 @@ class OverviewSource:
     def fetch_jobs(self) -> list[dict[str, Any]]:
         """Return a short row for each job, from the node that has answered last.
 
-        Empty if this node runs a release before 0.3.0.
+        Returns an empty list if that node runs a release before 0.3.0.
         """
         try:
             answer = self._connection(self.addresses[0]).request("GET", JOBS, params={"consistency": "stale"}).json
@@ -148,7 +148,7 @@ class _Poller(Thread):
         self.latest: tuple[str, dict[str, Any]] | None = None
         self.jobs: list[dict[str, Any]] = []
         self._next_jobs_s = 0.0
-        #: Why the last fetch failed. Empty: it succeeded.
+        #: Why the last fetch failed, or "" if it succeeded.
         self.error = ""
         self.updated = Event()
         self.stopping = Event()
@@ -222,9 +222,9 @@ def _ask_cluster(options: Options, jobs: JobList, action: Action) -> None:
 
 @contextmanager
 def _interrupts() -> Iterator[Event]:
-    """Yield an event that Ctrl-C sets.
+    """Make Ctrl-C set an event instead of raising KeyboardInterrupt, and yield that event.
 
-    A KeyboardInterrupt would be lost if it came during a callback of the garbage collector.
+    Python would discard a KeyboardInterrupt that is raised inside a callback of the garbage collector.
     """
     interrupted = Event()
     before = signal.signal(signal.SIGINT, lambda *_: interrupted.set())

@@ -12,11 +12,11 @@ from peercron.units import parse_instant_ms
 
 Row = Mapping[str, Any]
 
-#: Outcome of a slot -> the sign for it in the list.
+#: Outcome of a slot -> its symbol in the list.
 SIGNS: Final = {"succeeded": "✓", "failed": "✕", "timed_out": "T", "lost": "?", "missed": "M", "cancelled": "C"}
 BAD: Final = frozenset({"failed", "timed_out", "lost", "missed"})
 HELP: Final = "↑↓ select  enter explain  l log  r run  p pause  / search  tab overview  q quit"
-#: What a terminal sends for a special key -> name of the key.
+#: Bytes that a terminal sends for a special key -> name of the key.
 KEYS: Final = {
     b"\x1b[A": "up",
     b"\x1b[B": "down",
@@ -55,7 +55,7 @@ def keys_of(pressed: bytes) -> list[str]:
 
 @dataclass(slots=True)
 class JobList:
-    """The state of the job list: its rows, the search, the selection, and a text that may be shown instead."""
+    """The state of the job list: its rows, the search, the selection, and any text that is shown in place of it."""
 
     rows: Sequence[Row] = ()
     search: str = ""
@@ -72,7 +72,7 @@ class JobList:
 
     @property
     def found(self) -> list[Row]:
-        """The jobs that the search has found: first the failing ones, then all others, both in order of name."""
+        """The jobs that match the search: first the failing ones, then the others, each group sorted by name."""
         rows = [row for row in self.rows if self.search.lower() in row["key"].lower()]
         return sorted(rows, key=lambda row: (not is_failing(row), row["key"]))
 
@@ -126,7 +126,7 @@ def is_failing(row: Row) -> bool:
 
 
 def cells_of(row: Row, at_ms: int) -> tuple[str, str, str, str]:
-    """Return a job as the list shows it: name, next slot, signs of its last slots, and how the last one ended."""
+    """Return a job as the list shows it: name, next slot, symbols for recent outcomes, and the last outcome."""
     upcoming = (
         relative_time(parse_instant_ms(row["next"]) - at_ms) if row["next"] else "paused" if row["paused"] else "–"
     )

@@ -24,7 +24,7 @@ WIDE = 100
 HEAD_LINES = 4
 #: Lines of each table besides its rows: the title and a blank line.
 TABLE_LINES = 2
-#: Event keys that the column MORE omits: other columns show them, or they say little.
+#: Event fields that the column MORE omits, because other columns show them or they are of little interest.
 _HIDDEN_KEYS = ("id", "at", "kind", "what", "name", "run", "token", "reason_code")
 
 
@@ -33,9 +33,9 @@ def draw_to_fit(latest: tuple[str, Row] | None, error: str, width: int, height: 
 
     Args:
         latest: the address that answered last, and its overview.
-        error: why the overview is outdated. Empty: it is current.
-        width: of the terminal, in characters.
-        height: of the terminal, in lines.
+        error: why the overview is outdated, or "" if it is current.
+        width: width of the terminal, in characters.
+        height: height of the terminal, in lines.
     """
     warning = Text(f"no new data: {error}; retrying", style="bold red") if error else None
     if latest is None:
@@ -83,7 +83,7 @@ def _job_table(jobs: JobList, at_ms: int, room: int) -> Table:
 
 
 def draw(address: str, overview: Row, *, rows: int, width: int = 0) -> RenderableType:
-    """Draw the head and the tables, with at most `rows` rows each. With `width` >= WIDE, tables stand side by side."""
+    """Draw the header, and tables of at most `rows` rows. If `width` >= WIDE, the tables are drawn side by side."""
     at_ms, counts = parse_instant_ms(overview["at"]), overview["counts"]
     tables = [
         _table(

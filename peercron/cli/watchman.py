@@ -1,7 +1,7 @@
-"""Runs lock_watchdog.py under the path that it had in release 0.2.0.
+"""Compatibility shim that runs lock_watchdog.py, which was named watchman.py in release 0.2.0.
 
-A `peercron lock acquire` of 0.2.0 that is running during an upgrade starts this file when it gets its lock. Remove the
-file in the release after 0.3.0.
+A `peercron lock acquire` process of 0.2.0 may still be waiting during an upgrade. It starts this file when it gets its
+lock. Remove the file in the release after 0.3.0.
 """
 
 import runpy

@@ -29,7 +29,7 @@ __all__ = [
     "SyncQueue",
 ]
 
-#: Name -> its module. These modules are imported on first use: they need aiohttp, which the command line does not use.
+#: Exported name -> its module. The modules are imported on first use, so that the CLI does not have to load aiohttp.
 _LAZY_MODULES = {
     "Change": "state",
     "Client": "client",
@@ -45,7 +45,7 @@ _LAZY_MODULES = {
 }
 
 
-if not TYPE_CHECKING:  # with __getattr__, type checkers would accept every name
+if not TYPE_CHECKING:  # hidden from type checkers, because they would otherwise accept any name from this module
 
     def __getattr__(name: str) -> object:
         if name not in _LAZY_MODULES:

@@ -26,7 +26,7 @@ class UnfinishedRequests:
         self._at_close: dict[object, SendRequest] = {}
 
     def add(self, send: SendRequest) -> None:
-        """Send the request now, and again until a node answers. A refusal is an answer, too."""
+        """Send the request now, and again until a node answers. A refusal also ends the retries."""
         task = asyncio.get_running_loop().create_task(_send_until_answered(send))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -50,7 +50,7 @@ class UnfinishedRequests:
         self._at_close.pop(owner, None)
 
     async def close(self) -> None:
-        """Send each request of `at_close` once. Wait CLOSE_TIMEOUT_S for the other requests, then cancel them."""
+        """Send each request registered with `at_close` once. Give the others CLOSE_TIMEOUT_S, then cancel them."""
         at_close, self._at_close = self._at_close, {}
         await asyncio.gather(*[_is_answered(send) for send in at_close.values()])
         if self._tasks:

@@ -58,7 +58,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Upload:
-    """A body that is too large for memory. `pieces` returns its bytes, from the start at each call."""
+    """A request body that is too large for memory. Each call of `pieces` returns a new iterator over the whole body."""
 
     pieces: Callable[[], Iterator[bytes]]
     size: int
@@ -94,8 +94,8 @@ class Connection:
     ) -> Answer:
         """Send a request and return the answer.
 
-        A node that hangs would hold up a write without `again`, or a request with `answer_s`, until its time limit. So
-        if there are several addresses, the client first looks for a node that answers, and sends such a request there.
+        Two kinds of request would wait at a hung node until they time out: writes with `again=False`, and requests with
+        `answer_s`. If there are several addresses, the client first finds a responsive node and sends them there.
 
         Args:
             method: HTTP method.
@@ -103,8 +103,7 @@ class Connection:
             body: bytes are sent as they are, anything else as JSON. None: no body.
             params: query parameters.
             headers: additional headers.
-            answer_s: how many seconds longer than usual a node may take, because the request waits there, for example
-                for a lock.
+            answer_s: seconds to add to the timeout, for a request that blocks at the node, such as a wait for a lock.
             again: whether the write may be carried out twice without harm. If so, and a node does not answer, the write
                 is sent to the next node. Otherwise it is sent again only if the cluster recognizes a repeated write by
                 its Idempotency-Key.
@@ -124,9 +123,9 @@ class Connection:
                 request, again = replace(request, headers=key | dict(request.headers)), True
         elif answer_s and len(addresses) > 1:
             addresses, _ = self._find_live_node(failover)
-        # The first node gets the whole timeout for a write that must not be sent twice. For other requests, all nodes
-        # share the timeout. If `retry` is set, `_find_live_node` has just got an answer from the first node. This node
-        # probably does not hang, so it gets half of the timeout.
+        # Split the timeout among the nodes. A write that must not be sent twice gives all of it to the first node.
+        # If `retry` is set, the first node has just answered `_find_live_node` and is unlikely to hang, so it gets
+        # half. Otherwise all nodes get equal parts.
         parts = (2 if retry else len(addresses)) if method in SAFE or again else 1
         unknown: OutcomeUnknown | None = None
         while True:
@@ -150,10 +149,10 @@ class Connection:
             self.pause(PAUSE_S)
 
     def _find_live_node(self, failover: Failover) -> tuple[tuple[str, ...], dict[str, str]]:
-        """Find a node that answers. Return all addresses, its address first, and the headers for repeating a write.
+        """Find a node that answers. Return the addresses, starting with that node, and the headers for a write retry.
 
-        If there are no headers, do not repeat a write that may have arrived: the cluster might carry it out twice.
-        Raises Unreachable if no node answers.
+        If the headers are empty, the caller must not retry a write that may have arrived: the cluster might carry it
+        out twice. Raises Unreachable if no node answers.
         """
         for place, address in enumerate(self.addresses):
             began_s = self.clock.monotonic()
@@ -270,8 +269,8 @@ class Connection:
             received = response.read() if foreign is None else b""
         except (OSError, http.client.HTTPException) as error:
             link.close()
-            # An incomplete upload had no effect. It gets the error of a GET, because the error of a PUT or POST says
-            # that the request may have been carried out.
+            # An incomplete upload has no effect. Passing "GET" reports it as Unreachable. With PUT, it would
+            # be reported as OutcomeUnknown.
             raise no_response_error(url.netloc, method if sent_whole else "GET", reason_of(error)) from None
         response.close()
         link.close()
@@ -289,7 +288,7 @@ class Connection:
 
 
 def _keep_alive(sock: socket.socket) -> None:
-    """Let reads fail if the host of the node is gone. Otherwise they would wait for ever."""
+    """Turn on TCP keepalive, so that reads fail instead of blocking forever if the node's host goes down."""
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     if hasattr(socket, "TCP_KEEPIDLE"):  # missing on macOS: its default times apply
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S)
@@ -298,7 +297,7 @@ def _keep_alive(sock: socket.socket) -> None:
 
 
 def is_base_url(text: str) -> bool:
-    """Tell whether a text is the HTTP address of a node, as far as its form shows that.
+    """Return whether the text is a well-formed http or https URL with a host.
 
     >>> [is_base_url(text) for text in ("http://[::1]:8400", "http://[::1", "http://a..b", "http://a:99999")]
     [True, False, False, False]
@@ -314,7 +313,7 @@ def is_base_url(text: str) -> bool:
 
 
 def _not_sent_again(error: OutcomeUnknown, addresses: Sequence[str]) -> OutcomeUnknown:
-    """Return the error. If there are other nodes, its message says why the client did not ask them."""
+    """Return the error. If there are other nodes, add to its message why the client did not try them."""
     if len(addresses) == 1:
         return error
     return OutcomeUnknown(f"{error}; the client asked no other node, so that the request is not carried out twice")

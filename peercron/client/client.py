@@ -35,16 +35,17 @@ class Client:
     A request goes to the node that answered last. If that node fails, the client asks the others until `timeout` is
     over. Writes carry an idempotency key, so a repeated write is carried out once.
 
-    Locks and items received from queues belong to the client's session, except those with a time limit of their own. If
-    `attempt` is given, the locks belong to the attempt instead. The client opens the session when it is first needed,
-    renews it in the background, and ends it in `close`. If the session is lost, all its locks and items are lost, too.
+    Locks and received queue items belong to the client's session, unless they were requested with `ttl` or
+    `visibility`. If `attempt` is given, the locks belong to the attempt instead. The client opens the session when it
+    is first needed, renews it in the background, and ends it in `close`. If the session is lost, all its locks and
+    items are lost, too.
 
     Args:
         addresses: HTTP addresses of any nodes. Default: the first of these that exists: PEERCRON_ADDR; PEERCRON_URL,
             which every run has; the cluster of this program's `peercron.Node`; a node on this machine.
         token: access token. Default: PEERCRON_TOKEN, which every run has, or the content of PEERCRON_TOKEN_FILE.
-        label: name of this program in lists of locks, like host/process. A label without a slash gets the host and the
-            process id. Default: host/pid.
+        label: name of this program in lists of locks, like host/process. A label without a slash is expanded to
+            host/LABEL-pid. Default: host/pid.
         timeout: time limit for a request with all its attempts.
         ca_file: file with the certificate authority (PEM) for https addresses. Default: PEERCRON_CACERT, or the
             certificate authorities of the system.
@@ -103,7 +104,7 @@ class Client:
     def events(
         self, *, after: str | None = None, kinds: Sequence[str] = (), name: str = ""
     ) -> AsyncGenerator[EventView, None]:
-        """Yield the events of the cluster in order, each once, without end. If a node fails, another one continues.
+        """Yield the cluster's events in order, each once, indefinitely. If a node fails, resume at another node.
 
         >>> async for event in client.events(kinds=["run"], name="nightly"):             # doctest: +SKIP
         ...     print(event["at"], event["what"], event.get("node"))
@@ -111,7 +112,7 @@ class Client:
         Args:
             after: id of the last event that was seen. None: start now.
             kinds: only events of these kinds: "job", "run", "member", … Empty: all.
-            name: only events of the job, the node, … with this name. Empty: all.
+            name: only events whose subject, such as a job or a node, has this name. Empty: all.
 
         Raises:
             Compacted: some events after `after` are no longer kept. To continue, pass `str(error.index)` as `after`.
@@ -133,14 +134,14 @@ class Client:
         """Return a lock, to be held in an `async with` block. See `Lock`.
 
         Args:
-            name: written namespace/name. The namespace "default" can be left out.
+            name: the lock's name, as namespace/name. The namespace "default" can be left out.
             ttl: the lock expires if the client cannot renew it for this long. None: the lock lasts as long as this
                 client's session. If the client has an `attempt`, the lock lasts as long as the attempt instead.
             wait: how long to wait in the queue of the lock. None: without limit.
             kind: "mutex", "semaphore" or "rw". Default: follows from `permits` and `shared`.
             permits: how many owners may hold a semaphore at the same time.
             shared: take a "rw" lock for reading, together with other readers.
-            owner: the owner that others see. Default: host/process and the thread or task.
+            owner: owner name to show in lists of locks. Default: host/process/thread, or host/process/task.
             on_lost: called with the reason when the lock is lost. It runs in the event loop and must not block.
         """
         options = LockOptions(name, ttl, wait, kind, permits, shared, *self._attempt, on_lost)

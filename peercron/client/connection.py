@@ -69,14 +69,14 @@ class AsyncConnection:
         self._frames = FrameConnections(self._open_socket, self._record_progress)
         #: Number of unanswered requests that were sent as normal HTTP requests, not over a frame connection.
         self._separate_count = 0
-        #: Set when the search for a live node has ended. None: no search is running.
+        #: Event that is set when the current search for a live node ends. None while no search is running.
         self._found: asyncio.Event | None = None
         self._closed = False
         #: Index in `addresses` of the node that is asked first.
         self._first = 0
-        #: Highest log index that a node has reported. It never falls.
+        #: Highest log index that any node has reported so far.
         self._index = 1
-        #: Highest feature level that a node has reported. It never falls. 0: no node has reported one yet.
+        #: Highest feature level that any node has reported so far, or 0 before the first report.
         self._level = 0
 
     async def request(
@@ -98,10 +98,9 @@ class AsyncConnection:
             body: bytes are sent as they are, anything else as JSON. None: no body.
             params: query parameters.
             headers: additional headers.
-            answer_s: how many seconds longer than usual a node may take, because the request waits there, for example
-                for a lock.
+            answer_s: seconds to add to the timeout, for a request that blocks at the node, such as a wait for a lock.
             on_accepted: called when the leader has accepted the release of a lock, before the commit and the response.
-                Never called if the request is sent without a frame connection.
+                Called only if the request is sent over a frame connection (a shared WebSocket).
 
         Raises:
             Unreachable, NoLeader, Busy: the request had no effect, because no node could carry it out in time.
@@ -177,8 +176,8 @@ class AsyncConnection:
     async def stream_lines(self, path: str, params: Mapping[str, str]) -> AsyncGenerator[bytes, None]:
         """Yield the lines of a streaming response from the first node that provides one.
 
-        Always ends with an error: Unreachable if the stream breaks off or is silent for STREAM_SILENCE_S. If no node
-        provides a stream, the errors are those of `request`.
+        Never ends normally. Raises Unreachable if the stream ends, breaks off or is silent for STREAM_SILENCE_S. If no
+        node provides a stream, raises the same errors as `request`.
         """
         last: PeercronError = Unreachable()
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=STREAM_SILENCE_S)
@@ -214,7 +213,7 @@ class AsyncConnection:
         raise last
 
     def skip_node(self, address: str = "") -> None:
-        """Let later requests begin with the address after this one. Default: after the current first address."""
+        """Make later requests start at the node after `address`. By default, skip the node that is now tried first."""
         place = self.addresses.index(address) if address else self._first
         self._first = (place + 1) % len(self.addresses)
 
@@ -290,7 +289,7 @@ class AsyncConnection:
         return self.addresses[self._first :] + self.addresses[: self._first]
 
     def _parts(self, method: str) -> int:
-        """Return n: each node that is tried gets at least 1/n of the time that is left for the request."""
+        """Return the maximum number of equal parts into which the remaining timeout is split, one for each node."""
         if method in SAFE or self._level == 0:
             return len(self.addresses)
         # A write goes first to a node that has just answered, so this node gets half of the timeout. If the cluster
@@ -333,7 +332,7 @@ class AsyncConnection:
 
 
 def _url(address: str, path: str) -> URL:
-    """Return the URL of a path that is encoded already. URL(text) would drop a state key named `.` or `..`."""
+    """Return the URL for an already encoded path, without normalizing it. That would drop a state key `.` or `..`."""
     base = URL(address)
     return base.with_path(base.raw_path.rstrip("/") + path, encoded=True)
 

@@ -33,8 +33,8 @@ STREAM_SILENCE_S: Final = 15.0
 def more_informative(first: PeercronError, second: PeercronError) -> PeercronError:
     """Return the error that tells more about the request.
 
-    OutcomeUnknown always wins, because the request may have been carried out. Unreachable loses against every other
-    error. Otherwise `second` wins, because it is newer.
+    Prefers OutcomeUnknown to all other errors, because the request may have been carried out. Prefers any other error
+    to Unreachable. Otherwise returns `second`, because it is newer.
     """
     if isinstance(first, OutcomeUnknown):
         return first
@@ -42,9 +42,9 @@ def more_informative(first: PeercronError, second: PeercronError) -> PeercronErr
 
 
 def foreign_response_error(status: int, node_header: str | None, where: str, method: str) -> PeercronError | None:
-    """Return an error for a response without NODE_HEADER: it does not come from a peercron node.
+    """Return an error if the response does not come from a peercron node, or None if it does.
 
-    This holds for every status, even 200. Returns None for the response of a node.
+    A response without NODE_HEADER does not come from a node, even if its status is 200.
     """
     if node_header is not None:
         return None
@@ -75,7 +75,7 @@ def error_of(status: int, body: bytes, where: str, method: str = "GET") -> Peerc
 
 
 def parse_stream_line(line: bytes) -> dict[str, Any] | None:
-    """Return the row of one line of a stream: JSON lines or server-sent events. None: the line has no row.
+    """Parse one line of a stream of JSON lines or server-sent events. Return its JSON object, or None if it has none.
 
     Raises:
         Compacted: some of the requested rows are no longer kept.

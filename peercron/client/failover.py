@@ -21,14 +21,14 @@ class Failover:
 
     Args:
         now_s: when the request starts.
-        timeout_s: for all attempts together.
+        timeout_s: time limit for all attempts together.
     """
 
     def __init__(self, now_s: float, timeout_s: float) -> None:
         self.deadline_s: float = now_s + timeout_s
         self._error: PeercronError | None = None
-        #: After an error response, the client repeats the request only if more time than this is left. Otherwise the
-        #: request would time out, and a timeout says less than the error response.
+        #: After an error response, the client retries only if more than this many seconds are left. A later retry would
+        #: probably time out, and a timeout is less informative than the error response.
         self._reserve_s = min(ANSWER_S, timeout_s / 2)
         self._alive: set[str] = set()
         self._refusing: set[str] = set()

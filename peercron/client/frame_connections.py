@@ -37,9 +37,9 @@ BODY_BYTES_MAX: Final = 64 * 1024
 REQUESTS_MAX: Final = 512
 #: Maximum size of the bodies in one message. The rest of the message is room for paths and headers.
 MESSAGE_BODIES_MAX: Final = MESSAGE_BYTES_MAX // 4
-#: Maximum number of requests of one connection that wait for a response. Further ones are sent separately, so that the
-#: release of a lock never queues behind requests that wait for this lock. The limit of the node is higher, because it
-#: also counts requests that the client has abandoned.
+#: Maximum number of unanswered requests on one connection. Further ones are sent as separate HTTP requests, so that the
+#: release of a lock never queues behind requests that wait for this lock. This is only half of the node's limit,
+#: PENDING_MAX, because the node also counts requests that the client has abandoned.
 WAITING_MAX: Final = PENDING_MAX // 2
 #: How long opening a connection may take.
 OPEN_S: Final = 2.0
@@ -75,7 +75,7 @@ class FrameConnection:
         self._has_work = asyncio.Event()
         #: The waiting calls of `wait_for_room`, oldest first.
         self._queue: deque[asyncio.Future[None]] = deque()
-        #: Why the connection ended. Empty: it is open.
+        #: Why the connection ended, or "" while it is open.
         self.ended: str = ""
         self._loop = asyncio.get_running_loop()
         self._tasks = [self._loop.create_task(self._send_all()), self._loop.create_task(self._receive_all())]
@@ -107,7 +107,7 @@ class FrameConnection:
 
         Raises:
             Unreachable: the request was not sent.
-            OutcomeUnknown: it was sent, and there is no response.
+            OutcomeUnknown: the request was sent, but no response arrived.
         """
         id_ = next(self._ids)
         frame = _frame_of(id_, request)  # comes first, because it raises an error if the body cannot be encoded
@@ -239,9 +239,10 @@ class FrameConnections:
         self._next_try_s: dict[str, float] = {}
 
     def find(self, address: str, request: Request) -> FrameConnection | None:
-        """Return an open connection that has room for this request. None: the request must be sent separately.
+        """Return an open connection that has room for this request, or None if it must be sent as an HTTP request.
 
-        The second write to a node begins to open the connection, so a program with a single write does not pay for it.
+        The connection is opened in the background at the second write to a node. So a program that writes only once
+        avoids the cost of opening it.
         """
         if not _can_be_framed(request):
             return None
@@ -256,8 +257,9 @@ class FrameConnections:
         return None
 
     async def find_opened(self, address: str, request: Request, timeout_s: float) -> FrameConnection | None:
-        """Like `find`, but wait for a connection that is being opened. A write to the shared state also waits
-        until the connection has room.
+        """Like `find`, but if the connection is still being opened, wait for it, at most `timeout_s`.
+
+        For a write to the shared state, also wait until the connection has room for another request.
         """
         began_s = asyncio.get_running_loop().time()
         opening = self._opening.get(address)

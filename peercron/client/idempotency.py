@@ -13,8 +13,8 @@ from peercron.client.errors import SAFE
 IDEMPOTENCY_LEVEL: Final = 2
 #: Route that the client requests to find out whether a node answers. It works without a leader.
 STATUS: Final = "/v1/status"
-#: Routes that may act again if a request is repeated with the same Idempotency-Key, because their action is not a
-#: command in the log.
+#: Routes for which Idempotency-Key does not work: a repeated request may be carried out twice. The cluster deduplicates
+#: only commands in the Raft log, and the actions of these routes are not such commands.
 _WITHOUT_KEY: Final = re.compile(r"DELETE /v1/members/[^/]+|POST /v1/leader:transfer|POST /v1/channels/[^/]+:test")
 
 
@@ -26,13 +26,13 @@ def key_header(method: str, path: str) -> dict[str, str]:
 
 
 def retry_header(headers: Mapping[str, str]) -> dict[str, str]:
-    """Return the Idempotency-Since header that a retry needs: the log index before the first attempt.
+    """Return the Idempotency-Since header that a retry needs. Its value is a log index from before the first attempt.
 
     Args:
         headers: headers of a response that a node sent before the first attempt. Names are in lower case.
 
     Returns:
-        Empty if the cluster does not honour Idempotency-Key. Then the write must not be sent twice.
+        The header, or {} if the cluster does not honour Idempotency-Key. In that case the write must not be sent twice.
     """
     level, index = headers.get("peercron-level", ""), headers.get("peercron-index", "")
     if not (level.isdigit() and index.isdigit() and int(level) >= IDEMPOTENCY_LEVEL):

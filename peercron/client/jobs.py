@@ -19,7 +19,7 @@ POLL_S: Final = 20.0
 #: How many jobs `Jobs.list` requests at once.
 PAGE: Final = 1_000
 
-#: Inside the class `Jobs`, the name `list` means its method. So these types are defined here.
+#: These aliases are defined outside the class `Jobs`, because its method `list` shadows the built-in `list`.
 JobViews = list[JobView]
 RunViews = list[RunView]
 FlowViews = list[FlowView]
@@ -66,7 +66,7 @@ class Jobs:
     async def put(self, name: str, definition: Mapping[str, object] | None = None, /, **more: object) -> JobView:
         """Create or replace a job. Takes the keys of jobs.toml, as a mapping or as arguments.
 
-        An unchanged definition changes nothing, not even the revision.
+        If the job already has this definition, nothing changes, and the job keeps its revision.
         """
         return await self._request(JobView, "PUT", _job_path(name), definition_json({**(definition or {}), **more}))
 
@@ -139,7 +139,7 @@ class Jobs:
         )
 
     async def cancel_flow(self, flow_id: str) -> FlowView:
-        """Cancel the live runs of a flow, and start no further step of it."""
+        """Cancel the active runs of a flow. Its remaining steps do not start."""
         return await self._request(FlowView, "POST", resource_path("flows", flow_id, ":cancel"), {})
 
     async def wait(self, run_id: str, wait: Duration) -> RunView:
@@ -162,7 +162,7 @@ class Jobs:
 
 
 async def is_found(request: Awaitable[object]) -> bool:
-    """Wait for a request. Returns False if it is refused with the code "not_found"."""
+    """Await a request. Returns True if it succeeds, and False if it is refused with the code "not_found"."""
     try:
         await request
     except Refused as error:

@@ -11,7 +11,7 @@ from peercron.json_conversion import JsonValue
 
 
 class MemberView(TypedDict):
-    """A member of the cluster, or a node that is invited or was removed."""
+    """A member of the cluster, a node that is invited to join, or a removed member."""
 
     name: str
     id: str | None
@@ -39,7 +39,7 @@ class MemberView(TypedDict):
 
 
 class Status(TypedDict):
-    """The cluster as the asked node sees it."""
+    """The state of the cluster as seen by the node that answered."""
 
     cluster: str
     node: str
@@ -94,7 +94,7 @@ class ShardView(TypedDict):
 
 
 class PayloadView(TypedDict):
-    """Facts about the body of the webhook call that started a run."""
+    """Metadata about the body of the webhook request that started a run."""
 
     bytes: int
     kept: bool

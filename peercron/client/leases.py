@@ -1,4 +1,4 @@
-"""Leases that the client holds: they are renewed in the background, and a lost lease cancels the block that uses it."""
+"""Leases that the client holds and renews in the background. Losing a lease cancels its `async with` block."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ TRANSIENT: Final = (Unreachable, NoLeader, Busy, OutcomeUnknown)
 #: A lease is renewed after this share of its TTL. A failed renewal is repeated after RETRY_SHARE of the TTL.
 RENEW_SHARE: Final = 1 / 3
 RETRY_SHARE: Final = 1 / 20
-#: The longest sleep between two looks at the clock. While the machine is suspended, sleeps stand still, but leases
-#: expire.
+#: Maximum sleep between two checks of the clock. A sleep does not count time in which the machine is suspended, but a
+#: lease does. Short sleeps let the client notice an expired lease soon after the machine resumes.
 SLEEP_S_MAX: Final = 1.0
 
 #: Renews a lease. Returns its new TTL in seconds, counted from when the request was sent.
@@ -45,15 +45,15 @@ class Lease:
     def __init__(self, what: str, *, parent: Lease | None = None, on_lost: OnLost | None = None) -> None:
         self.what: str = what
         self._parent, self._on_lost = parent, on_lost
-        #: Why the lease was lost. Empty: it was not lost.
+        #: Why the lease was lost, or "" if it was not.
         self.lost: str = ""
         #: Whether `stop` has ended the lease. From then on `lose` does nothing.
         self.ended: bool = False
         #: Leases that end with this one, oldest first.
         self.children: dict[Lease, None] = {}
         self._block: asyncio.Task[object] | None = None
-        #: Number of cancellation requests that the task `_block` already had when this lease cancelled it. None: this
-        #: lease has not cancelled it.
+        #: Value of `_block.cancelling()` just before this lease cancelled that task, or None if it has not done so.
+        #: `finish_block` uses it to tell this lease's cancellation from cancellations by other code.
         self._cancelling: int | None = None
         if parent is not None:
             parent.children[self] = None
@@ -123,8 +123,8 @@ class Lease:
 class RenewedLease(Lease):
     """A lease with a TTL that is renewed in the background.
 
-    The TTL begins when a renewal is sent. It also runs while this machine is suspended. So the lease expires in this
-    program before it expires in the cluster.
+    The client counts the TTL from when it sends a renewal, including any time in which this machine is suspended. So
+    the lease expires in this program before it expires in the cluster.
 
     Args:
         what: name for messages, like "lock reports/db".

@@ -24,8 +24,8 @@ def process_name(label: str | None) -> str:
 def thread_name() -> str:
     """Return the last part of an owner name: the current thread, or in an event loop the current task.
 
-    A task outside of the main thread is named thread:task. Tasks have names of their own because each of them waits for
-    locks by itself.
+    A task outside the main thread is named thread:task. Each task counts as a separate owner, because the tasks of one
+    thread wait for locks independently.
     """
     import asyncio  # imported here, because the command line uses this module and starts faster without asyncio
 
@@ -40,7 +40,7 @@ def thread_name() -> str:
 
 
 class _ThreadName(threading.local):
-    """A name for the current thread that no other living thread has. It never changes."""
+    """A name for the current thread that is unique among the running threads and never changes."""
 
     def __init__(self) -> None:
         thread = threading.current_thread()

@@ -18,7 +18,7 @@ from peercron.clock import LeaseClock
 from peercron.errors import LeaseLost, NoLeader, Refused, Unreachable
 from peercron.units import Duration
 
-#: The longest wait that a node accepts. After it, a client that still waits gets a new place at the end of the queue.
+#: The longest wait that a node accepts. A client that waits longer must ask again, and moves to the end of the queue.
 WAIT_S_MAX: Final = 600.0
 #: After this long without an answer, the client asks again, because the node may hang. The client keeps its place in
 #: the queue.
@@ -49,7 +49,7 @@ class LockOptions:
     kind: str | None = None
     permits: int = 1
     shared: bool = False
-    #: Run id and fencing token of the attempt whose end releases the lock. Empty and 0: none.
+    #: If set, the lock is released when this attempt ends. `run` is its run id, and `attempt` is its fencing token.
     run: str = ""
     attempt: int = 0
     on_lost: OnLost | None = None
@@ -60,7 +60,7 @@ class LockOptions:
         return self.ttl is None and not self.run
 
     def body(self, owner: str, request: str, wait_s: float, client: int) -> dict[str, object]:
-        """Return the body of an acquire request. `client`: id of the session whose end releases the lock. 0: none."""
+        """Return the body of an acquire request. `client` is the id of the session that holds the lock, or 0."""
         body: dict[str, object] = {"owner": owner, "wait": format_duration(wait_s), "request": request}
         body |= {"kind": self.kind} if self.kind is not None else {}
         body |= {} if self.ttl is None else {"ttl": format_duration(self.ttl)}
@@ -80,7 +80,8 @@ class Lock:
 
     Pass `token` along with every write to a database, which can then refuse writes of earlier holders.
 
-    The method `release` waits until the cluster has committed the release. The end of the block does not wait for that.
+    Calling `release` waits until the cluster has committed the release. Leaving the block also releases the lock, but
+    does not wait for the commit.
     """
 
     def __init__(
@@ -109,7 +110,7 @@ class Lock:
 
     @property
     def lost(self) -> str:
-        """Why the lock was lost. Empty: it was not lost."""
+        """Why the lock was lost, or "" if it was not."""
         return self._lease.lost if self._lease is not None else ""
 
     def check(self) -> None:
@@ -148,9 +149,10 @@ class Lock:
                 await asyncio.sleep(PAUSE_S if error.code == "deadlock" else 0)
 
     async def _ask(self, until_s: float | None) -> int:
-        """Request the lock. If the answer arrives after the grant has expired, request it a second time.
+        """Request the lock. If its TTL has already run out when the answer arrives, request the lock a second time.
 
-        By then, another client may hold the lock. The second request renews the grant or queues again.
+        By then, another client may hold the lock. The second request renews the lock if this client still holds it, and
+        otherwise waits in the lock's queue again.
         """
         for _ in range(2):
             answer, sent_s = await self._request_grant(until_s)
@@ -192,8 +194,8 @@ class Lock:
         if error.code == "stale_token" and self._session is not None:
             self._sessions.mark_ended(self._session)
             return True
-        # The cluster may still count this owner's lost lock as held. That lock will expire, so this is no real
-        # deadlock.
+        # If this owner has just lost a lock, the cluster may still count it as held and report a deadlock. That lock
+        # will expire soon, so the request can be retried.
         own_lost_lock = error.code == "deadlock" and self._sessions.recently_lost.has(self._owner)
         is_temporary = error.code == "locked" or own_lost_lock
         return is_temporary and (until_s is None or self._clock.monotonic() < until_s - PAUSE_S)

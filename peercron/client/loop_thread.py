@@ -17,7 +17,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 #: An object that lives in the event loop.
 Inner = TypeVar("Inner")
-#: The object through which plain threads use an `Inner`.
+#: A blocking wrapper around an `Inner`, for use in threads without an event loop.
 Wrapper = TypeVar("Wrapper")
 
 #: A coroutine whose result does not matter.
@@ -55,14 +55,15 @@ class LoopThread:
     def enter(
         self, work: Coroutine[object, object, object], undo: Callable[[], Coroutine[object, object, object]]
     ) -> None:
-        """Run the start of a `with` block.
+        """Run `work`, the coroutine that enters a `with` block, in the loop.
 
-        An interrupt of this thread cancels `work`. If `work` has already finished, `undo` runs.
+        If this thread is interrupted (KeyboardInterrupt), `work` is cancelled. If `work` has already succeeded by then,
+        `undo` runs instead.
         """
         tasks: list[asyncio.Task[object]] = []
         try:
-            # This must be the last call: Python raises an interrupt only at calls and in loops. So no interrupt can
-            # come between the end of `work` and the start of the `with` block.
+            # Add no call after this one. Python raises KeyboardInterrupt only at calls and in loops. Without another
+            # call, no interrupt can come between the end of `work` and the start of the `with` block.
             _result(self._submit(_note_task(work, tasks)))
         except Exception:
             raise
@@ -71,7 +72,7 @@ class LoopThread:
             raise
 
     def leave(self, work: Work) -> None:
-        """Run the end of a `with` block. It continues in the loop even if this thread is interrupted."""
+        """Run `work`, the coroutine that exits a `with` block. It keeps running even if this thread is interrupted."""
         _result(self._submit(work))
 
     def _submit(self, work: Coroutine[object, object, T]) -> Future[T]:

@@ -26,11 +26,11 @@ T = TypeVar("T")
 WAIT_S: Final = 20.0
 #: Pause before `Queue.items` receives again after a temporary error.
 PAUSE_S: Final = 0.2
-#: A delivery is stale if more than this share of its visibility timeout has passed. The client extends a stale delivery
-#: before `Queue.receive` returns, and before the block of an item starts.
+#: A delivery is stale if more than this share of its visibility timeout has passed. The client restarts the timeout of
+#: a stale delivery before `Queue.receive` returns, and before the `async with` block of an item starts.
 STALE_SHARE: Final = 0.2
-#: If the `with` block of an item fails, the item returns to the queue. The reason is the error, cut to this many
-#: characters.
+#: If the `async with` block of an item raises an exception, the item is nacked with the exception's repr as the reason.
+#: The reason is truncated to this many characters.
 REASON_LENGTH_MAX: Final = 200
 
 
@@ -59,7 +59,7 @@ class Queue:
         """Put an item into the queue and return its id.
 
         Args:
-            payload: bytes, or any JSON value, also with datetimes, timedeltas and dataclasses in it.
+            payload: bytes, or any JSON value. The value may also contain datetimes, timedeltas and dataclasses.
             key: deduplication key. If the queue has an item with this key, nothing is added, and the id of that item is
                 returned. The queue remembers the key for a while after the item was acknowledged.
             priority: items with a larger priority come first.
@@ -97,7 +97,7 @@ class Queue:
                 return delivery
 
     async def _receive(self, most: int, visibility: Duration | None, wait_s: float) -> Delivery | None:
-        """Send one receive request. None: the delivery or its session expired before it could be used."""
+        """Send one receive request. Returns None if the delivery or its session expired before it could be used."""
         session = await self._sessions.current() if visibility is None else None
         lease = {"client": session.id} if session is not None else {"visibility": format_duration(visibility or 0)}
         body = {"max": most, "owner": self._owner, "wait": format_duration(wait_s)} | lease
@@ -113,7 +113,7 @@ class Queue:
         return delivery if await delivery.extend_if_stale() else None
 
     async def items(self, *, visibility: Duration | None = None) -> AsyncGenerator[Item, None]:
-        """Yield items one by one, without end. Use each item as a context manager, or call its `ack` or `nack`."""
+        """Yield items one by one, forever. Use each item as a context manager, or call its `ack` or `nack`."""
         while True:
             try:
                 delivery = await self.receive(visibility=visibility, wait=WAIT_S)
@@ -133,7 +133,7 @@ class Queue:
 
 
 class Delivery:
-    """Items that were received together, under one fencing token. Tokens grow with every grant in the cluster."""
+    """Items that were received together. They share one fencing token, which is larger than all earlier tokens."""
 
     def __init__(
         self, connection: AsyncConnection, queue: str, answer: dict[str, Any], sent_s: float, session: Lease | None
@@ -170,7 +170,10 @@ class Delivery:
         return True
 
     async def ack(self) -> None:
-        """Acknowledge all items. Refused (stale_token): the delivery has expired, and others may receive the items."""
+        """Acknowledge all items.
+
+        Raises Refused (stale_token) if the delivery has expired. Other clients may then receive the items.
+        """
         if self.token is not None:  # without items there is no token
             await self.post(":ack")
 
@@ -180,7 +183,10 @@ class Delivery:
             await self.post(":nack", _nack_body(delay, reason))
 
     async def extend(self) -> float:
-        """Restart the visibility timeout and return it in seconds. Refused (stale_token): the delivery has expired."""
+        """Restart the visibility timeout and return it in seconds.
+
+        Raises Refused (stale_token) if the delivery has expired.
+        """
         expires_in_s: Any = (await self.post(":extend"))["expires_in"]
         return float(expires_in_s)
 
@@ -228,7 +234,7 @@ class Item:
         return self._delivery.token or 0
 
     def payload_as(self, kind: type[T]) -> T:
-        """Return the payload as a dataclass or another type. TypeError: it does not fit.
+        """Convert the payload to `kind`, such as a dataclass. Raises TypeError if the payload does not fit that type.
 
         >>> item.payload_as(Order).placed                                       # doctest: +SKIP
         """
@@ -237,8 +243,8 @@ class Item:
     async def ack(self) -> None:
         """Acknowledge the item.
 
-        Refused (stale_token): the delivery no longer has the item. If the delivery has expired, others may receive the
-        item.
+        Raises Refused (stale_token) if the item was already acknowledged or returned to the queue, or if its visibility
+        timeout has expired. After the timeout, other clients may receive the item.
         """
         await self._delivery.post(f"/items/{self.id}:ack")
 
@@ -256,7 +262,7 @@ class Item:
             self._lease.check()
 
     async def begin(self) -> RenewedLease:
-        """Keep extending the item until `end` is called. Raises LeaseLost if the item is lost already."""
+        """Keep extending the visibility timeout until `end` is called. Raises LeaseLost if the item is already lost."""
         delivery, what = self._delivery, f"item {self.id}"
         try:
             is_ours = await delivery.extend_if_stale()

@@ -69,7 +69,7 @@ def format_duration(duration: Duration) -> str:
 def authorization(token: str) -> dict[str, str]:
     """Return the header with the access token, or no header if the token is empty.
 
-    Raises ConfigError if the token has other characters than printable ASCII, because a header cannot contain them.
+    Raises ConfigError unless the token is printable ASCII, because a header cannot contain other characters.
 
     >>> authorization("pcr_12")
     {'Authorization': 'Bearer pcr_12'}
@@ -94,8 +94,8 @@ def as_json(value: object, what: str = "") -> bytes:
         what: name of the value in error messages.
 
     Raises:
-        ConfigError: the value has numbers in it that JSON cannot represent, or a datetime without a time zone.
-        TypeError: the value has an object in it that has no form in JSON.
+        ConfigError: the value contains nan, inf, or a datetime without a time zone.
+        TypeError: the value contains an object that cannot be converted to JSON.
 
     >>> as_json({"n": 1})
     b'{"n": 1}'
@@ -111,7 +111,7 @@ def as_json(value: object, what: str = "") -> bytes:
 
 
 def _non_finite_numbers(value: object, where: str, depth: int = 0) -> Iterator[tuple[str, float]]:
-    """Yield each nan and inf in a value, with its place. Mappings, lists and tuples are searched DEPTH_MAX deep."""
+    """Yield each nan and inf in a value, with its path. Searches DEPTH_MAX levels of mappings, lists and tuples."""
     parts: Iterable[tuple[str, object]] = ()
     if isinstance(value, float) and not math.isfinite(value):
         yield where, value
@@ -125,7 +125,10 @@ def _non_finite_numbers(value: object, where: str, depth: int = 0) -> Iterator[t
 
 
 def revision_header(if_revision: int | None) -> dict[str, str]:
-    """Return the header that limits a write to this revision. 0: the key must not exist. None: any revision."""
+    """Return the header that makes a write succeed only if the key has this revision.
+
+    With 0, the key must not exist. With None, the write is unconditional and no header is returned.
+    """
     if if_revision is None:
         return {}
     return {"If-Match": f'"{if_revision}"'} if if_revision else {"If-None-Match": "*"}
@@ -150,7 +153,7 @@ def name_path(kind: str, name: str, action: str = "") -> str:
 
 
 def key_parts(key: str) -> tuple[str, str]:
-    """Split a key into namespace and name. ConfigError: one of them is empty."""
+    """Split a key into namespace and name. Raises ConfigError if either is empty."""
     return _split("key", key, ":")
 
 

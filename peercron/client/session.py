@@ -58,7 +58,7 @@ class Session(RenewedLease):
         super().__init__(f"client session {self.id}", grant, self._keep_alive, on_lost=on_lost)
 
     def add_lease(self, token: int, lease: Lease) -> None:
-        """Watch a lease of this session. The lease is lost when a renewal of the session no longer returns `token`."""
+        """Track a lease of this session. It is marked as lost when a renewal response no longer lists `token`."""
         self._granted[token] = lease
 
     def remove_lease(self, token: int) -> None:
@@ -113,7 +113,7 @@ class SessionManager:
         if session is None:
             return
         await session.stop()
-        session.lose_children(CLOSED)  # only now, because before `stop` the session could still get more leases
+        session.lose_children(CLOSED)  # after `stop`, because until then the session can still get new leases
         if not session.lost:
             # If no node can be reached, the session times out by itself.
             with suppress(*TRANSIENT, Refused):
