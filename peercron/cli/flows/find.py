@@ -79,6 +79,11 @@ def is_slot(row: Row, slot: str) -> bool:
     [True, True, True, False]
     >>> is_slot(night, "2026-12-18 02:00 Europe/Berlin")
     True
+
+    A prefix must not end inside a number, because the user could mean another day or hour:
+
+    >>> [is_slot(night, text) for text in ("2026-12-1", "2026-12-18 0", "", "2026-12", "2026-12-18 02")]
+    [False, False, False, True, True]
     """
     at = _local_slot(row)
     slot = slot.strip().removesuffix(f" {row['timezone']}")
@@ -88,7 +93,8 @@ def is_slot(row: Row, slot: str) -> bool:
         wanted = None
     if wanted is not None and wanted.tzinfo is not None:
         return wanted.replace(microsecond=0) == at
-    return at.strftime("%Y-%m-%d %H:%M:%S").startswith(slot.strip().replace("T", " "))
+    prefix = slot.strip().replace("T", " ")
+    return re.match(rf"{re.escape(prefix)}(?!\d)", at.strftime("%Y-%m-%d %H:%M:%S")) is not None
 
 
 def _local_slot(row: Row) -> datetime:
