@@ -14,7 +14,7 @@ class Clock(Protocol):
     """Monotonic and wall time."""
 
     def monotonic(self) -> float:
-        """Return seconds since an arbitrary start. They never decrease.
+        """Return the seconds since an arbitrary start. The value never decreases.
 
         On Linux, the start is the same for all processes.
         """
@@ -36,9 +36,10 @@ class SystemClock:
 
 
 class LeaseClock(SystemClock):
-    """Like SystemClock, but monotonic time goes on while the machine is suspended, as it does for other machines.
+    """Like SystemClock, but its monotonic time also counts the time during which this machine is suspended.
 
-    Use it for time limits that the cluster measures too, such as the TTL of a lease.
+    Use it for time limits that the cluster measures too, such as the TTL of a lease. The clocks of the other machines
+    keep running while this one is suspended.
     """
 
     def monotonic(self) -> float:
@@ -46,7 +47,7 @@ class LeaseClock(SystemClock):
 
 
 def thread_seconds() -> float:
-    """Return the CPU seconds of this thread, which do not depend on how busy the machine is."""
+    """Return the CPU time of this thread in seconds. Unlike elapsed time, it does not depend on the machine's load."""
     return time.thread_time()
 
 

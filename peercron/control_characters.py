@@ -1,4 +1,4 @@
-"""Escapes the control characters in text of unknown origin, because a terminal would carry them out."""
+"""Escapes the control characters in untrusted text, because a terminal would interpret them as commands."""
 
 from __future__ import annotations
 

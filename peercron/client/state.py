@@ -79,7 +79,8 @@ class State:
     async def get(self, key: str, default: StoredValue = None, *, stale: bool = False) -> StoredValue:
         """Return the value, or `default` if there is no such key.
 
-        `stale`: allow old data from the node that is asked. Such a read works without a leader.
+        With `stale`, the node answers from its own copy of the state, which may be out of date. Such a read works
+        without a leader.
         """
         entry = await self.entry(key, stale=stale)
         return default if entry is None else entry.value
@@ -87,7 +88,7 @@ class State:
     async def get_as(self, key: str, kind: type[T], *, stale: bool = False) -> T | None:
         """Return the value as a dataclass or another type, or None if there is no such key.
 
-        TypeError: the value does not fit the type.
+        Raises TypeError if the value does not fit the type.
 
         >>> stock = await client.state.get_as("stock", Stock)                           # doctest: +SKIP
         """
@@ -95,7 +96,7 @@ class State:
         return None if entry is None else from_json(entry.value, kind, key)
 
     async def entry(self, key: str, *, stale: bool = False) -> Entry | None:
-        """Return the value with its revision, for `cas`. None: there is no such key."""
+        """Return the value with its revision, for use with `cas`, or None if there is no such key."""
         params = {"consistency": "stale"} if stale else None
         try:
             answer = await self._connection.request("GET", key_path(key), params=params)
@@ -113,10 +114,10 @@ class State:
             key: has the form namespace:key. The namespace "default" can be left out.
             value: bytes are stored as they are, anything else as JSON, also datetimes, timedeltas and dataclasses.
             ttl: delete the key after this time, unless it is written again.
-            if_revision: write only if the key has this revision. 0: only if there is no such key.
+            if_revision: write only if the key has this revision. With 0, write only if the key does not exist.
 
         Raises:
-            Refused: code "conflict": the key has another revision.
+            Refused: with the code "conflict", if the key's revision differs from `if_revision`.
         """
         content = value if isinstance(value, bytes) else as_json(value, "value")
         params = {} if ttl is None else {"ttl": format_duration(ttl)}
@@ -135,7 +136,7 @@ class State:
     async def incr(self, key: str, by: int = 1, *, ttl: Duration | None = None) -> int:
         """Add to an integer and return the sum. A key that does not exist counts as 0.
 
-        `ttl`: delete a new key after this time. For an existing key, `ttl` changes nothing.
+        If this call creates the key, the key is deleted after `ttl`. For an existing key, `ttl` is ignored.
         """
         body = {"by": by} | ({} if ttl is None else {"ttl": format_duration(ttl)})
         answer = await self._connection.request("POST", key_path(key, ":incr"), body)
@@ -144,7 +145,7 @@ class State:
     async def delete(self, key: str, *, if_revision: int | None = None) -> bool:
         """Delete a key. Returns False if there is no such key.
 
-        Raises Refused (conflict) if the key has another revision than `if_revision`.
+        Raises Refused (conflict) if the key's revision differs from `if_revision`.
         """
         return await is_found(self._connection.request("DELETE", key_path(key), headers=revision_header(if_revision)))
 
@@ -166,9 +167,9 @@ class State:
     async def watch(
         self, prefix: str = "", *, after: int | None = None, namespace: str = DEFAULT_NAMESPACE
     ) -> AsyncGenerator[Change, None]:
-        """Yield every change of the keys with this prefix, in order, each once, without end.
+        """Yield every change of the keys with this prefix, in order and exactly once. The iteration never ends.
 
-        If a node fails, another one continues.
+        If the connected node fails, the watch resumes on another node.
 
         Args:
             prefix: only keys with this prefix. Empty: all.
@@ -177,7 +178,7 @@ class State:
             namespace: the namespace of the keys.
 
         Raises:
-            Compacted: some changes after `after` are no longer kept. Call `list`, and watch from its index.
+            Compacted: the node has discarded changes that the watch needs. Call `list`, and watch from its index.
         """
         params = {"watch": "1", "prefix": prefix}
         while True:

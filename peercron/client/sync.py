@@ -122,8 +122,8 @@ class SyncJobs(BlockingWrapper[Jobs]):
 class SyncLock(BlockingContext[Lock]):
     """A lock that is held inside a `with` block.
 
-    A thread cannot be cancelled from outside. In long work call `check` from time to time, or let `on_lost` set an
-    Event that the work looks at. If the lock was lost, the end of the block raises LeaseLost.
+    A thread cannot be cancelled from outside. So during long work, call `check` from time to time, or let `on_lost` set
+    an Event that your code polls. If the lock was lost, leaving the block raises LeaseLost.
 
     >>> with client.lock("reports/db") as lock:                         # doctest: +SKIP
     ...     for page in pages:
@@ -149,7 +149,7 @@ class SyncLock(BlockingContext[Lock]):
 
     @property
     def lost(self) -> str:
-        """Why the lock was lost. Empty: it was not lost."""
+        """The reason why the lock was lost, or "" if it has not been lost."""
         return self._inner.lost
 
     def check(self) -> None:
@@ -161,7 +161,8 @@ class SyncItem(BlockingContext[Item]):
     """`Item` for a plain `with` block.
 
     If the item is lost, the block goes on, because a thread cannot be cancelled from outside. So call `check` from time
-    to time in long work: it raises LeaseLost if the item was lost. Otherwise, only the end of the block raises it.
+    to time during long work: it raises LeaseLost if the item was lost. Without `check`, LeaseLost is raised only at the
+    end of the block.
     """
 
     @blocking(Item.ack)
@@ -253,8 +254,8 @@ class SyncClient(BlockingContext[Client]):
     ...     with client.lock("reports/db", wait="10s") as lock:
     ...         write_report(fencing_token=lock.token)
 
-    The last part of a lock's owner name is the thread, as in "host/pid/Thread-2". A program that ends without `close`,
-    even by an exception, still releases its locks and items. If it is killed, the cluster releases them after
+    A lock's owner name ends with the thread's name, as in "host/pid/Thread-2". A program that ends without `close`,
+    even by an exception, still releases its locks and items. If the program is killed, the cluster releases them after
     `session_ttl`.
     """
 
@@ -272,7 +273,7 @@ class SyncClient(BlockingContext[Client]):
 
     @with_signature_of(Client)
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        client = Client(*args, **kwargs)  # may refuse its arguments, so the thread starts afterwards
+        client = Client(*args, **kwargs)  # may raise for invalid arguments, so create it before the thread starts
         super().__init__(LoopThread(), client)
         self.label: str = self._inner.label
         self.state: SyncState = SyncState(self._loop_thread, self._inner.state)
@@ -297,6 +298,7 @@ class SyncClient(BlockingContext[Client]):
 
     def _close_at_exit(self) -> None:
         # `close` raises PeercronError in a forked process, which holds no session. It raises RuntimeError if it must
-        # resolve a host name: that needs a new thread, and none can start at exit. The session then expires by itself.
+        # resolve a host name: that needs a new thread, and Python starts no threads at exit. The session then expires
+        # by itself.
         with suppress(PeercronError, RuntimeError):
             self.close()

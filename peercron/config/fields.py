@@ -185,7 +185,8 @@ FIELDS = (
         default="peercron",
     ),
 )  # fmt: skip
-#: Longer numbers are cut to this many digits, because `int` refuses very long ones. No setting can be that large.
+#: A longer number is truncated to this many digits, because `int` refuses very long strings. The truncated number is
+#: still too large for every setting, so it is rejected later.
 NUMBER_DIGITS_MAX = 18
 CONFIG_VARIABLE = "PEERCRON_CONFIG"
 _SWITCH_WORDS = {
@@ -204,8 +205,8 @@ _SWITCH_WORDS = {
 class Value:
     """The value of a setting.
 
-    `origin` says where it comes from. `label` names the flag, variable or key that the user has set, for error
-    messages.
+    `origin` says where the value comes from, such as "default" or "flag --name". `label` is used in error messages: it
+    names the flag, variable or key that the user has set.
     """
 
     value: Any
@@ -235,8 +236,8 @@ def gather(flags: Mapping[str, object], environ: Mapping[str, str]) -> tuple[dic
 def _candidates(
     spec: Field, flags: Mapping[str, object], environ: Mapping[str, str], in_file: Mapping[str, object], path: str
 ) -> Iterator[tuple[object, str, str]]:
-    # Compose files and systemd units use an empty variable for "not set". An empty flag is a mistake and causes an
-    # error.
+    # An empty environment variable counts as not set, as is usual in Compose files and systemd units. An empty flag is
+    # a mistake, so it is yielded and later causes an error.
     if (flag := flags.get(spec.key)) is not None and flag != ():
         yield flag, f"flag {spec.flag}", spec.flag
     if text := environ.get(spec.variable):
@@ -272,7 +273,7 @@ def _config_file(
 
 
 def read(spec: Field, raw: object) -> Any:
-    """Parse a value from the command line, the environment or the file. A ValueError says which form is accepted."""
+    """Parse a value from the command line, the environment or the file. Raises ValueError if it is invalid."""
     match spec.kind:
         case Kind.LIST:
             return tuple(part for text in _texts(spec, raw) for part in _split(text))
@@ -360,6 +361,6 @@ def misspelt_variables(environ: Mapping[str, str]) -> list[str]:
 
 
 def nearest(word: str, known: list[str] | tuple[str, ...]) -> str:
-    """Return "; did you mean …?" to append to an error about an unknown word. Empty: no known word is similar."""
+    """Return "; did you mean …?" to append to an error about an unknown word, or "" if no known word is similar."""
     near = get_close_matches(word.replace("-", "_"), known, n=1, cutoff=0.6)
     return f"; did you mean {near[0]}?" if near else ""

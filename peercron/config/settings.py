@@ -1,6 +1,6 @@
 """The settings of one node, read from flags, environment, file and defaults in this order of precedence.
 
-`load` reports all problems at once, each under the name by which the user gave the value.
+`load` reports all problems at once, and names the flag, variable or key that caused each one.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from peercron.errors import ConfigError, Problem
 from peercron.units import format_duration, format_size, parse_duration_ms, parse_size
 
 HTTP_PORT_OFFSET = 1_000
-#: Smallest value of --remove-dead-after. A restart takes less time, and must not remove the member.
+#: Smallest value of --remove-dead-after. With a smaller value, a member could be removed while it merely restarts.
 REMOVE_DEAD_AFTER_MS_MIN = 10_000
 #: Defaults and smallest values of --keep-history and --history-max.
 KEEP_HISTORY_MS = 90 * 86_400_000
@@ -65,8 +65,8 @@ OPEN_HTTP = "open_http"
 class Settings:
     """The settings of one node. Addresses have the form "host:port", with an IPv6 host in brackets."""
 
-    #: The founders of a new cluster. If `expect` is set, these are DNS names. A node that has already joined a cluster
-    #: finds the members in its data instead.
+    #: Addresses of the founders: the nodes that start a new cluster. If `expect` is set, the hosts are DNS names that
+    #: resolve to the founders. A node that has already joined a cluster reads the members from its data instead.
     peers: tuple[str, ...]
     #: The address at which the other nodes reach this one.
     self_address: str
@@ -76,11 +76,11 @@ class Settings:
     data_dir: Path
     #: Members that a new node asks for admission.
     join: tuple[str, ...] = ()
-    #: voter, witness or learner. Empty: a member keeps its role. A new node gets the role in its invitation, or else
-    #: becomes a voter.
+    #: "voter", "witness" or "learner". If this is empty, an existing member keeps its role, and a new node gets the
+    #: role in its invitation, or else becomes a voter.
     role: str = ""
-    #: Number of nodes that start a new cluster together and find each other by the DNS names in `peers`. 0: the nodes
-    #: in `peers` start the cluster.
+    #: Number of nodes that start a new cluster together and find each other by the DNS names in `peers`. If this is 0,
+    #: `peers` lists each of these nodes instead.
     expect: int = 0
     #: Join as a new member if the cluster has removed this node, or if the data of this node is lost.
     rejoin: bool = False
@@ -115,7 +115,7 @@ class Settings:
     #: Patterns for the names of the environment variables that the node passes to the modules in `imports`.
     import_env: tuple[str, ...] = ()
     seed: Path | None = None
-    #: None: no secret was given. Then every address is loopback, or `insecure` is set.
+    #: The cluster secret, or None if none was given. With None, every address is loopback, or `insecure` is set.
     secret: bytes | None = field(default=None, repr=False)
     #: File to which each founder writes the first access token of a new cluster. None: the cluster begins without one.
     first_token: Path | None = None
@@ -129,7 +129,7 @@ class Settings:
     log_level: str = "info"
     #: Nodes with another cluster name are rejected even if they have the same secret.
     cluster: str = "peercron"
-    #: The node logs these warnings when it starts, except the one with the code OPEN_HTTP.
+    #: Warnings that the node logs when it starts. It skips the one with the code OPEN_HTTP, which is checked later.
     warnings: tuple[SettingsWarning, ...] = ()
     #: Key of node.toml -> where its value comes from, for `peercron config`.
     origins: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
@@ -141,8 +141,9 @@ class Settings:
 
     @property
     def http_advertised(self) -> str:
-        """The "host:port" at which others reach HTTP. If HTTP listens on all addresses, the host is that of
-        `self_address`.
+        """The "host:port" at which clients and other nodes reach this node's HTTP server.
+
+        If the server listens on all addresses, the host is taken from `self_address`.
         """
         host, port = split_address(self.http)
         return join_address(split_address(self.self_address)[0], port) if is_unspecified(host) else self.http
@@ -167,11 +168,11 @@ def load(
         flags: key of a setting -> its value. None: not given.
         environ: the environment.
         local: returns whether a host is this machine.
-        towards: returns the address of this machine from which it reaches a peer; empty: not known.
-        own: returns which address of a DNS name belongs to this machine; empty: not known.
+        towards: returns the address of this machine from which it reaches a peer, or "" if that is unknown.
+        own: returns which address of a DNS name belongs to this machine, or "" if that is unknown.
 
     Raises:
-        ConfigError: carries all problems.
+        ConfigError: a setting is invalid or missing. The error lists all problems.
 
     >>> load({"peers": "127.0.0.1:7400"}, {}).http
     '127.0.0.1:8400'
@@ -304,8 +305,8 @@ class _SettingsReader:
 
     def self_address(self, peers: tuple[str, ...], join: tuple[str, ...]) -> str:
         if given := self.get("self"):
-            # With --peers, a new node must have one of these addresses. A node that is already a member may have moved
-            # to another one. Only the data directory shows whether the node is new, so this is checked later.
+            # With --peers, a new node must have one of the addresses in `peers`. An existing member may have moved to
+            # another address. Only the data directory shows whether the node is new, so the address is checked later.
             address = self.dialable("self", given)
             if self.get("expect") and address and not is_ip_address(split_address(address)[0]):
                 # The peers are found as IP addresses. If `self` were a name, this node would count itself twice.

@@ -9,11 +9,12 @@ from dataclasses import dataclass
 class Timers:
     """The timeouts of one profile, in milliseconds.
 
-    A leader counts as lost after a silence of `election_min_ms` to `election_max_ms`. The limit rises when the
-    leader's messages arrive late; see `peercron/consensus/failure_detector.py`.
+    A leader counts as lost after a silence of `election_min_ms` to `election_max_ms`. Within this range, the timeout
+    rises when the leader's messages arrive late; see `peercron/consensus/failure_detector.py`.
 
     A node renews its session every `renew_ms`. The leader expires the session `lease_ms` after the last renewal. The
-    node's guardian ends the attempts earlier: `stop_ms` (TERM) and `kill_ms` (KILL) after the last confirmed renewal.
+    node's guardian process ends the node's attempts before that. It sends them SIGTERM `stop_ms` after the last
+    confirmed renewal, and SIGKILL `kill_ms` after that renewal.
     """
 
     heartbeat_ms: int

@@ -1,4 +1,6 @@
-"""Consensus: Raft. pysyncobj's kernel counts votes and commits entries. Journal, checks and transport are peercron's.
+"""Raft consensus, built on the library pysyncobj.
+
+pysyncobj counts votes and commits entries. peercron provides the journal, the transport and the checks of messages.
 
 - `raft` is the only module that uses pysyncobj.
 - `replica` puts the parts of one member together, without IO. Messages, proposals and time go in. Records to write,

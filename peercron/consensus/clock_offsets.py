@@ -4,8 +4,8 @@ Every message carries its sender's wall clock. A message takes time, which makes
 So the largest offset among the recent messages is the most accurate one: its message had the shortest delay.
 
 A clock that is far from the median of all clocks is wrong. This rule needs at least three clocks. With only two clocks,
-the wrong one is the one that has jumped since the two last agreed. If both have jumped, or neither has, the wrong one
-is unknown.
+the clock that has jumped since the two last agreed is wrong. If both have jumped, or neither has, this member cannot
+tell which one is wrong.
 """
 
 from __future__ import annotations
@@ -21,14 +21,13 @@ from peercron.core.limits import CLOCK_BOUND_MS
 FRESH_S: Final = 5.0
 #: If this member's wall clock moves by more than this against the monotonic clock, somebody has set it.
 STEP_MS: Final = 100
-#: A clock has jumped if it was set forward or back by this much. For a peer's clock, this is the change between two
-#: measurements. For this member's clock, it is the sum of all changes since it last agreed with the peer's clock.
+#: A clock has jumped if it was set forward or back by at least this much. For a peer's clock, the change between two
+#: measurements counts. For this member's clock, the sum of all changes since the two clocks last agreed counts.
 JUMP_MS: Final = CLOCK_BOUND_MS // 2
-#: Maximum number of peers whose `ClockHistory` is kept. If there are more, the history that was not updated for the
-#: longest time is dropped.
+#: Maximum number of peers whose `ClockHistory` is kept. If there are more, the least recently updated one is dropped.
 HISTORIES_MAX: Final = 64
-#: Two clocks may drift apart by this share of the time that has passed. So drift during a long silence of a peer does
-#: not look like a jump.
+#: Two clocks may drift apart by this fraction of the elapsed time. This allowance keeps the drift during a long silence
+#: of a peer from counting as a jump.
 DRIFT_SHARE: Final = 0.02
 
 
@@ -55,8 +54,8 @@ class ClockHistory:
     apart_unset_ms: float
     #: When `apart_unset_ms` was measured, in monotonic seconds.
     seen_s: float
-    #: Two values from the last time when the two clocks agreed: this member's clock minus the peer's in ms, and
-    #: `ClockOffsets.set_ms`. The clocks agree if they differ by at most CLOCK_BOUND_MS. None: they have never agreed.
+    #: (this member's clock minus the peer's in ms, `ClockOffsets.set_ms`) at the last time when the two clocks agreed,
+    #: or None if they have never agreed. The clocks agree if they differ by at most CLOCK_BOUND_MS.
     agreed: tuple[int, int] | None = None
     #: True: the peer's clock has jumped since the two clocks last agreed.
     jumped: bool = False
@@ -68,15 +67,15 @@ class ClockOffsets:
 
     _wall_ms: int = 0
     _read_s: float = 0.0
-    #: How far this member's wall clock was set forward in total since the process started. Negative: back.
+    #: Sum of all steps by which this member's wall clock was set since the process started. Steps back are negative.
     set_ms: int = 0
     #: Peer -> (its clock minus this member's in ms, when that was measured).
     _offsets: dict[str, tuple[float, float]] = field(default_factory=dict)
     _histories: dict[str, ClockHistory] = field(default_factory=dict)
     #: Cached result of `deviation_ms`. None: it must be computed again, because an offset has changed.
     _deviation_ms: int | None = None
-    #: Stored when this member loses the connection to its last peer: (result of `_correction_ms`, `set_ms`, monotonic
-    #: seconds).
+    #: (result of `_correction_ms`, `set_ms`, monotonic seconds) at the time when this member lost the connection to its
+    #: last peer. `_correction_alone_ms` uses these values.
     _last_correction: tuple[int, int, float] = (0, 0, float("-inf"))
 
     def read(self, wall_ms: int, now_s: float) -> None:
@@ -128,7 +127,7 @@ class ClockOffsets:
     def apart_ms(self) -> int:
         """Return this member's clock minus the median of all clocks, in ms.
 
-        With two clocks, return the difference between them. Without a peer, return 0.
+        With only one peer, return this member's clock minus the peer's. Without a peer, return 0.
         """
         if len(self._offsets) == 1:
             return -round(next(iter(self._offsets.values()))[0])
@@ -141,13 +140,13 @@ class ClockOffsets:
 
     @property
     def only_other(self) -> ClockHistory | None:
-        """The clock history of the only peer. None: there is not exactly one peer, or its history was dropped."""
+        """The peer's clock history if there is exactly one peer and its history is still kept, otherwise None."""
         return self._histories.get(next(iter(self._offsets))) if len(self._offsets) == 1 else None
 
     def moved(self) -> MovedClock | None:
         """Return which clock has moved since the two last agreed: this member's, or that of its only peer.
 
-        None: the two clocks agree within CLOCK_BOUND_MS, or `only_other` is None.
+        Returns None if the two clocks agree within CLOCK_BOUND_MS, or if `only_other` is None.
         """
         other, apart_ms = self.only_other, self.apart_ms()
         if other is None or abs(apart_ms) <= CLOCK_BOUND_MS:
@@ -173,12 +172,12 @@ class ClockOffsets:
         return self.apart_ms() if self.suspect or self.moved() is MovedClock.OURS else 0
 
     def _correction_alone_ms(self, now_s: float) -> int:
-        """Return the correction of time stamps for a member without peers.
+        """Return the milliseconds that `stamp_ms` subtracts from the wall clock while no peer is connected.
 
         For FRESH_S after the last peer was lost, the correction from before the loss still applies. Later it is 0.
 
-        A leader that has just lost its peers may still append entries. These are committed when the peers are back, so
-        their time must be right too.
+        The correction is kept because a leader that has just lost its peers may still append entries. These entries are
+        committed when the peers are back, so their time stamps must be right too.
         """
         corrected_ms, set_ms, lost_s = self._last_correction
         correction_ms = corrected_ms + self.set_ms - set_ms

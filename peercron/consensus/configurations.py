@@ -2,7 +2,7 @@
 
 A configuration holds the seats of all members: their ids, names, addresses and roles. A member uses the newest
 configuration in its log, committed or not. This one is called the acting configuration. If it is removed from the log,
-the configuration before it acts again.
+the previous configuration is the acting one again.
 
 Each change adds or removes at most one voter. Before a change, the previous change and an entry of the leader's own
 term must be committed. So every majority of the old voters overlaps every majority of the new voters (Raft
@@ -53,8 +53,8 @@ class Configurations:
     """The configurations in the log of one member.
 
     Args:
-        index: the log index of `configuration`: 1 for a founder, 0 for a member that joins, else the last entry that a
-            snapshot covers.
+        index: the log index of `configuration`. After a snapshot, this is the last index that the snapshot covers.
+            Without a snapshot, it is 1 for a founder and 0 for a member that joins.
         configuration: the members as of that index.
     """
 
@@ -95,14 +95,14 @@ class Configurations:
     def forget_before(self, index: int) -> None:
         """Drop the configurations that were replaced at or before `index`. The entry at this index must be committed.
 
-        Committed entries are never cut off the log, so the dropped configurations cannot act again.
+        Committed entries are never cut off the log, so the dropped configurations are never needed again.
         """
         first = self.index_at(index)
         self._known = [known for known in self._known if known[0] >= first]
 
 
 def objection(before: Configuration, seats: tuple[Seat, ...], leader: str) -> str | None:
-    """Return why this leader must not change the members from `before` to `seats`. None: the leader may do so."""
+    """Return why this leader must not change the members from `before` to `seats`, or None if it may."""
     after = Configuration(seats)
     if len(seats) > MEMBERS_MAX:
         return f"a cluster has at most {MEMBERS_MAX} members"

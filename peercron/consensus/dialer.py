@@ -1,7 +1,7 @@
 """Dialer: keeps one connection to each peer.
 
 The member with the larger id dials. If there is no connection for one second, the other member dials too, because the
-first one may know only an old address or an old configuration.
+member with the larger id may know only an old address or an old configuration.
 """
 
 from __future__ import annotations
@@ -53,8 +53,8 @@ class Dialer:
             peers: member id -> its address.
             hints: addresses where a member with an unknown id may listen.
         """
-        # A hint may be an address that belonged to a peer until now. This peer probably still listens there. While it
-        # is connected, do not dial the hint: a second connection could replace the first, and messages would be lost.
+        # A hint may be an address that belonged to a peer until now. This peer probably still listens there. While the
+        # peer is connected, do not dial the hint: a second connection could replace the first and lose messages.
         last_peers = {address: peer for peer, address in self._tasks if peer is not None}
         targets: list[tuple[str | None, Address]] = [*peers.items(), *((None, hint) for hint in hints)]
         for target in [target for target in self._tasks if target not in targets]:

@@ -1,8 +1,8 @@
 """Driver: runs a replica on an asyncio loop, with real sockets and a real disk.
 
-A turn runs when a message or a proposal needs one, or when the replica's timer is due. Each turn sends the messages
-that need no flush (`Output.early`), flushes the journal once, sends the other messages, and then wakes the callers that
-wait for a result.
+The driver works in turns. A turn runs when a message or a proposal needs one, or when the replica's timer is due. Each
+turn runs one step of the replica and sends the messages that need no flush (`Output.early`). Then it flushes the
+journal once, sends the other messages, and wakes the callers that wait for a result.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from peercron.errors import NoLeader, PeercronError
 log = logging.getLogger(__name__)
 
 #: If a turn is late by more than this many heartbeat intervals, this process was stalled. Then messages of the peers
-#: may be waiting unread, so the silence of the peers proves nothing.
+#: may be waiting unread, so a silent peer must not count as failed.
 LATE_HEARTBEATS: Final = 2
 
 
@@ -66,7 +66,7 @@ class Driver:
         listener: gets the output of each turn.
         heartbeat_s: the heartbeat interval in seconds.
         journal_bytes_max: see `Snapshotter`.
-        counters: get the duration of each flush and snapshot, and the lag of the event loop.
+        counters: metrics that record the duration of each flush and snapshot, and the lag of the event loop.
     """
 
     def __init__(
@@ -92,7 +92,7 @@ class Driver:
         #: Token of a read -> future of the log index that must be applied before the read.
         self._reads: dict[int, asyncio.Future[int]] = {}
         self._read_tokens = 0
-        #: (log index, future that ends when this entry is applied).
+        #: (log index, future that is resolved when this entry is applied).
         self._applied_waiters: list[tuple[int, asyncio.Future[None]]] = []
         self._snapshotter = Snapshotter(replica, clock, listener.snapshot_blocks, journal_bytes_max, self.counters)
 
@@ -180,7 +180,7 @@ class Driver:
     def _turn_for_election(self) -> None:
         """Run a turn at once, because a busy event loop may start a scheduled turn late.
 
-        If a turn is running, schedule the next one.
+        If a turn is already running, schedule another one instead.
         """
         if self._in_turn:
             self.schedule_turn()
@@ -258,7 +258,8 @@ class Driver:
             self._timer = self._loop.call_later(delay_s, self._on_timer)
 
     def _on_timer(self) -> None:
-        # Each heartbeat postpones the election time-out, but not this timer, to save work. So the timer may be early.
+        # Each heartbeat postpones the election time-out. To save work, this timer is not rescheduled each time, so it
+        # may fire before a turn is due.
         self._timer = None
         self.counters.lag_s.observe(max(0.0, self._clock.monotonic() - self._timer_due_s))
         if self.replica.next_due_s() <= self._clock.monotonic() + 0.001:
@@ -288,7 +289,7 @@ class Driver:
     # Linearizable reads.
 
     async def _read_index(self, deadline_s: float, *, urgent: bool) -> int | None:
-        """Return the log index that must be applied before a read. None: there is no leader, or no answer in time."""
+        """Return the log index that must be applied before a read, or None if no leader answers in time."""
         self._read_tokens += 1
         token = self._read_tokens
         future: asyncio.Future[int] = self._loop.create_future()

@@ -3,10 +3,11 @@
 These rules extend those of Raft:
 
 - A member campaigns only after a majority has said that it would vote for this member (PreVote, section 9.6 of the Raft
-  dissertation). If the leader transfers its leadership to a member, this member campaigns without asking.
-- A member that hears a leader does not vote, unless that leader transfers its leadership (sections 4.2.3 and 3.10).
-- If a member's connection to the leader breaks, the member counts the leader as lost. So a crash of the leader costs
-  milliseconds, not a time-out.
+  dissertation). If the leader transfers its leadership to a member, that member skips the pre-vote round.
+- A member "hears" a leader while that leader's messages keep arriving. Such a member does not vote, unless the leader
+  transfers its leadership (sections 4.2.3 and 3.10).
+- If a member's connection to the leader breaks, the member counts the leader as lost. So after a crash of the
+  leader, the election starts within milliseconds instead of after the election time-out.
 - If two members ask each other for pre-votes, the one with the newer log campaigns. If their logs are equal, the one
   that is earlier in a fixed order of the members campaigns. So votes rarely split, even on busy machines.
 - A member that lost the tail of its journal may have forgotten a vote or an entry. It votes only for a member whose log
@@ -32,23 +33,24 @@ EMPTY_LOG: LogPosition = (0, 1)
 RANK_DELAY_S = 0.025
 #: Maximum random time that is added to the delay of a member.
 RANK_JITTER_S = 0.003
-#: After granting a pre-vote, a member waits this long before it asks for pre-votes itself. After asking for pre-votes,
-#: a member has priority for this long: it grants no pre-vote to a peer that has an equal log and is later in
-#: `ElectionRules.order`.
+#: This time is used in two ways:
+#: - After granting a pre-vote, a member waits this long before it asks for pre-votes itself.
+#: - For this long after asking for pre-votes, a member refuses its own pre-vote to peers that have an equal log and
+#:   come later in `ElectionRules.order`.
 YIELD_S = 0.05
 #: A peer that has lost the leader may offer its pre-vote without being asked. Such an offer counts for this long.
 OFFER_S = 0.1
-#: After a split vote, a candidate campaigns again after a random time between these two, not after a whole election
-#: time-out.
+#: Range of the random delay before a candidate campaigns again after a split vote. The candidate does not wait for a
+#: whole election time-out.
 SPLIT_DELAY_S = (0.005, 0.040)
-#: A pre-vote round without a majority is repeated after a random share of the minimum election time-out, between these
-#: two.
+#: Range of the random delay before a pre-vote round that won no majority is repeated. The bounds are fractions of the
+#: minimum election time-out.
 RETRY_SHARE = (0.2, 0.5)
 #: When a new pre-vote round begins, late answers to older rounds still count if those rounds began at most this long
 #: ago. A busy member may need longer for its answer than the pause between two rounds.
 ROUND_COUNTS_S = 1.0
-#: A member refuses a pre-vote while it hears the leader. If it loses the leader within this time, it decides about this
-#: pre-vote again.
+#: A member refuses a pre-vote while it hears the leader. If it loses the leader within this time after the refusal, it
+#: reconsiders the request.
 DEFERRED_PREVOTE_S = 0.25
 
 
@@ -133,7 +135,7 @@ class ElectionRules:
         """Decide what to do when the election time-out has passed.
 
         Returns:
-            (whether to campaign now, number of the pre-vote round to start; None: start no round)
+            Whether to campaign now, and the number of the pre-vote round to start, or None if no round must start.
         """
         if not self.peers:
             return True, None
@@ -209,7 +211,7 @@ class ElectionRules:
         return me in self.order and peer in self.order and self.order.index(me) < self.order.index(peer)
 
     def _is_majority(self, others: int) -> bool:
-        """Return whether this member and `others` peers are a majority."""
+        """Return whether this member plus this number of other voters is a majority."""
         return others + 1 > (len(self.peers) + 1) / 2
 
     def _end_round(self) -> None:
@@ -233,15 +235,16 @@ class ElectionRules:
         """
         if theirs < own:
             return False
-        # In a new cluster, every journal counts as incomplete. A majority must still be able to elect the first leader.
+        # In a new cluster, every journal counts as incomplete. So empty logs may vote, to elect the first leader.
         return not incomplete or own == theirs == EMPTY_LOG or self._is_newest(candidate, term, theirs)
 
     def _is_newest(self, candidate: str, term: int, theirs: LogPosition) -> bool:
-        """Return whether the candidate is ahead of all other voters: its log is at least as new as their logs, and its
-        `term` is later than their terms.
+        """Return whether the candidate is ahead of all other voters.
+
+        Its log must be at least as new as their logs, and `term` must be later than their terms.
 
         This member may have forgotten a committed entry, or a vote. Another voter still has that entry, or knows the
-        term of that vote. So this member needs the log positions and the terms of all other voters.
+        term of that vote. So the result is False until all other voters have reported their log position and term.
         """
         others = [peer for peer in self.peers if peer != candidate]
         return all(

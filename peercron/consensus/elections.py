@@ -66,8 +66,9 @@ class Elections:
             self._outbox.send(first, {"type": "prevote_ok", "round": OFFER, "term": kernel.term + 1, **position})
 
     def _grant_deferred_prevote(self) -> bool:
-        """Decide again about a pre-vote that was refused because this member still heard the leader. Returns whether
-        the peer gets the pre-vote now.
+        """Reconsider a request for a pre-vote that was refused because this member still heard the leader.
+
+        Returns whether the pre-vote is granted now.
         """
         deferred = self._rules.take_deferred_prevote(self._kernel.now_s)
         return deferred is not None and deferred[0] in self._outbox.connected and self.on_prevote(*deferred)
@@ -109,8 +110,7 @@ class Elections:
             self._outbox.send_term(peer)
         elif self._has_leader():
             self._rules.defer_prevote(peer, message, kernel.now_s)
-            # If the leader stays silent, it counts as lost at `silent_at_s`. This member then decides again about the
-            # pre-vote.
+            # If the leader stays silent, it counts as lost at `silent_at_s`. This member then reconsiders the request.
             kernel.campaign_by(self._rules.detector.silent_at_s)
         elif theirs < own:
             kernel.campaign_by(kernel.now_s)  # this member's log is newer than the peer's, so it campaigns itself
@@ -131,8 +131,9 @@ class Elections:
             kernel.campaign_by(kernel.now_s)
 
     def _on_offer(self, peer: str, message: Message) -> None:
-        """Handle a pre-vote that a peer offers without being asked. Members of release 0.2.0 neither send nor count
-        such offers.
+        """Handle a pre-vote that a peer offers without being asked.
+
+        Members that run peercron 0.2.0 neither send nor count such offers.
         """
         kernel = self._kernel
         if not all(isinstance(message.get(name), int) for name in ("term", "last_log_index", "last_log_term")):
@@ -143,9 +144,9 @@ class Elections:
             kernel.campaign_by(kernel.now_s)
 
     def on_term_notice(self, peer: str, message: Message) -> None:
-        """Enter the later term of a peer.
+        """Advance to the higher term that a peer has reported.
 
-        To do so, give pysyncobj a vote request with this term. pysyncobj enters the term, but always refuses the vote,
+        To do so, give pysyncobj a vote request with this term. pysyncobj adopts the term, but always refuses the vote,
         because the log position in the request is older than every log.
         """
         request = {"type": "request_vote", "term": message["term"], "last_log_index": 0, "last_log_term": -1}
@@ -159,7 +160,7 @@ class Elections:
         return self._rules.would_vote(candidate, term, self._position(), theirs, incomplete=incomplete)
 
     def _has_leader(self) -> bool:
-        """Return whether this member hears a leader. For the leader: whether a majority has answered it recently."""
+        """Return whether this member hears a leader or, if it leads itself, has recently heard from a majority."""
         if self._kernel.is_leader:
             since_s = self._kernel.now_s - self._rules.detector.max_timeout_s
             return self._kernel.responded_since(since_s) >= self._kernel.quorum

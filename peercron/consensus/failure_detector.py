@@ -1,7 +1,7 @@
 """Failure detector: decides how long the leader may be silent before it counts as lost.
 
 On a busy machine heartbeats arrive late, because the leader or this member waits for the processor. So the time-out
-follows the delays that this member has measured lately.
+adapts to the delays that this member has measured recently.
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ import math
 from dataclasses import dataclass
 from typing import Final
 
-#: A heartbeat may be late by this many times the longest recent delay.
+#: The time-out is the heartbeat interval plus this many times the longest recent delay, within a minimum and a maximum.
 DELAYS: Final = 4
-#: After this time, a measured delay counts half.
+#: A measured delay decays exponentially, to half its value after this time.
 HALF_LIFE_S: Final = 60.0
 
 
@@ -21,7 +21,7 @@ class FailureDetector:
     """Measures the delays of one leader's messages. Times are in seconds, on the monotonic clock.
 
     Args:
-        heartbeat_s: the longest pause between two messages of the leader while none is late.
+        heartbeat_s: the heartbeat interval. If the gap between two messages is longer, the excess counts as a delay.
         min_timeout_s: the time-out while the messages are on time.
         max_timeout_s: the longest time-out.
     """

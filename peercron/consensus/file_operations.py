@@ -16,12 +16,12 @@ from peercron.full_disk_errors import raise_disk_full
 FREED_AT_ONCE: Final = 4 << 20
 #: Pause after each step that frees space.
 FREE_PAUSE_S: Final = 0.005
-#: How many file descriptors a FolderDisk holds in reserve, in case other code or processes use up all others.
+#: How many file descriptors a FolderDisk holds in reserve, to close when no other descriptor is free.
 SPARES: Final = 8
 #: Errors of a process or a system that has no free file descriptor.
 NO_DESCRIPTOR: Final = frozenset({errno.EMFILE, errno.ENFILE})
-#: Errors that say nothing about the disk. If `publish` raises one of them, it has changed nothing, and can be called
-#: again.
+#: Errors caused by a temporary lack of resources, not by a faulty disk. If `publish` raises one of them, it has changed
+#: nothing and can be called again.
 TRANSIENT_ERRORS: Final = NO_DESCRIPTOR | {errno.ENOMEM, errno.EAGAIN}
 
 T = TypeVar("T")
@@ -107,7 +107,7 @@ class FolderDisk:
             os.fsync(fd)
 
     def publish(self, name: str, final: str) -> None:
-        # Open the folder before the rename. After the rename, a lack of file descriptors must not cause an error.
+        # Open the folder before the rename. If no file descriptor is free, this fails before anything has changed.
         folder = self._opened(lambda: os.open(self._folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC))
         try:
             with raise_disk_full(self._folder):
@@ -128,7 +128,10 @@ class FolderDisk:
             self._open[final] = fd
 
     def remove(self, name: str) -> None:
-        """Remove a file. A thread frees a large file's space in steps. Freeing it all at once would block the disk."""
+        """Remove a file.
+
+        A thread frees the space of a large file in steps, because freeing it all at once would block the disk.
+        """
         fd = self._open.pop(name, None)
         if fd is None:
             fd = self._opened(lambda: os.open(self._folder / name, os.O_WRONLY | os.O_CLOEXEC))

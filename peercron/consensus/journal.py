@@ -28,10 +28,10 @@ from peercron.errors import TooOld
 FORMAT: Final = 2
 #: A new segment repeats at most this many entries from before its snapshot, for followers that lag a little.
 TAIL_ENTRIES_MAX: Final = 2_000
-#: When the repeated entries have this many bytes, no further ones are repeated.
+#: A new segment stops repeating entries from before its snapshot once their total size reaches this many bytes.
 TAIL_BYTES_MAX: Final = 1 << 20
-#: Name of a file that marks the journal as incomplete. The file is created before a torn tail is cut. After the cut, a
-#: record in the journal says the same, and the file is removed.
+#: Name of a file that marks the journal as incomplete. The file is created before a torn tail is cut. After the cut, an
+#: _INCOMPLETE record in the journal replaces the file.
 INCOMPLETE_MARK: Final = "wal-in-doubt"
 #: The newest segment is copied in parts of this many bytes when the journal is opened.
 COPIED_AT_ONCE: Final = 1 << 20
@@ -69,8 +69,8 @@ class Journal:
         #: Size of the torn tail that was cut off when the journal was opened; 0 if there was none.
         self.cut_bytes = 0
         #: True: this member may have forgotten a vote, or an entry that it had acknowledged. Either a torn tail was cut
-        #: off, or the disk had no journal and may have been wiped. False again when this member has caught up with
-        #: a leader, or has become the leader.
+        #: off, or the disk had no journal and may have been wiped. The flag is cleared when this member has caught up
+        #: with a leader, or has become the leader.
         self.incomplete = False
         #: Size of the newest segment in bytes. It decides when a snapshot is due.
         self.bytes = 0
@@ -153,9 +153,9 @@ class Journal:
         return self._entries[position][2] if 0 <= position < len(self._entries) else None
 
     def mark_complete(self) -> None:
-        """Record that this member has caught up with a leader, or has become the leader.
+        """Clear `incomplete`, because this member has caught up with a leader or has become the leader.
 
-        So its log holds all that it ever acknowledged.
+        Its log then holds all that it ever acknowledged.
         """
         if self.incomplete:
             self.incomplete = False
@@ -272,7 +272,8 @@ class Journal:
         """Replace a segment by a copy that is durable.
 
         The previous process may have been killed before its sync, or its sync may have failed. Then the end of the
-        segment is in the page cache only, and after a failed sync Linux does not write it any more.
+        segment is only in the page cache. Another sync is not enough: after a failed sync, Linux does not write these
+        pages again.
         """
         unfinished = f"{name}.new"
         for offset in range(0, self.bytes, COPIED_AT_ONCE):
@@ -303,7 +304,10 @@ class Journal:
         self.cut_bytes = len(raw) - offset
 
     def _create_incomplete_mark(self) -> None:
-        """Create INCOMPLETE_MARK before the tail is cut, so that the next start finds it if this process is killed."""
+        """Create the file INCOMPLETE_MARK before the tail is cut.
+
+        If this process is killed right after the cut, the next start still knows that the journal is incomplete.
+        """
         unfinished = INCOMPLETE_MARK + ".new"
         self._disk.append(unfinished, MAGIC)
         self._disk.sync(unfinished)

@@ -50,7 +50,7 @@ def has_frame_after(raw: bytes, offset: int) -> bool:
 def split_records(records: Iterable[tuple[Any, ...]]) -> Iterator[list[tuple[Any, ...]]]:
     """Split the records of a new segment into lists that make frames of about SEGMENT_FRAME_BYTES.
 
-    Only the last field of each record is counted. In the record of an entry, this is the command.
+    The size of a record is estimated by the length of its last field. For a log entry, this field is the command.
     """
     part: list[tuple[Any, ...]] = []
     size = 0

@@ -40,7 +40,7 @@ class LeadershipTransfer:
         self._offered_for_clock = False
 
     def start(self, target: str | None, until_s: float) -> None:
-        """Transfer the leadership to `target`. None: to any other voter that runs jobs.
+        """Transfer the leadership to `target`, or to any other voter that runs jobs if `target` is None.
 
         Proposals wait until the other member leads, but at most until `until_s` (monotonic seconds).
         """
@@ -51,8 +51,9 @@ class LeadershipTransfer:
         return self._kernel.now_s < self._until_s
 
     def step(self) -> None:
-        """Start a transfer if this member should not lead. During a transfer, ask a voter with the whole log to
-        campaign.
+        """Start a transfer if this member leads but should not; see the module docstring.
+
+        During a transfer, ask a voter that has the whole log to campaign.
         """
         now_s = self._kernel.now_s
         if not self._kernel.is_leader:

@@ -21,7 +21,7 @@ class LinearizableReads:
         self._asked: str | None = None
 
     def ask(self, token: int, *, urgent: bool) -> None:
-        """Ask for a read index. `Output.reads` returns it with the token.
+        """Ask for a read index. The answer appears later in `Output.reads`, together with the token.
 
         Args:
             token: any positive number that no other waiting read has.
@@ -40,7 +40,7 @@ class LinearizableReads:
     def begin_step(self) -> None:
         """Begin a step. New reads wait at least until a majority has acknowledged the messages of this step."""
         self._read_index.step += 1
-        # Until an entry of this leader's term is committed, the commit index may miss writes that were acknowledged.
+        # Until an entry of this leader's term is committed, the commit index may lag behind acknowledged writes.
         if self._kernel.noop_applied and self._read_index.assign_step(self._kernel.commit):
             self._kernel.force_heartbeat()
 

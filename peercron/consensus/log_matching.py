@@ -31,7 +31,7 @@ class Log(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Accept:
-    """Pass these entries to the kernel. They follow `previous` and are all new. The kernel acknowledges them."""
+    """Decision to pass `entries` to the kernel, which acknowledges them. All are new and follow index `previous`."""
 
     previous: int
     previous_term: int
@@ -41,7 +41,7 @@ class Accept:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """Append no entries, and pass only the commit index to the kernel. Then answer the leader.
+    """Decision to append no entries: pass only the commit index to the kernel, and then answer the leader.
 
     `next_index`: the next entry that this member needs from the leader. `matched`: whether this member's log is known
     to match the leader's before that entry.
@@ -58,8 +58,8 @@ def reconcile(log: Log, commit: int, message: dict[str, Any]) -> Accept | Answer
     Args:
         log: this member's log.
         commit: this member's commit index.
-        message: prevLogIdx, prevLogTerm, entries, commit_index. prevLogIdx is None if the leader needs a snapshot to
-            bring this member up to date.
+        message: prevLogIdx, prevLogTerm, entries, commit_index. prevLogIdx is None if the leader must send a snapshot
+            to bring this member up to date.
 
     Raises:
         SafetyViolation: the leader contradicts an entry that is committed here.
@@ -82,7 +82,8 @@ def reconcile(log: Log, commit: int, message: dict[str, Any]) -> Accept | Answer
             raise SafetyViolation(f"committed entry {previous} has another term in the leader's log")
         if previous > log.last[0]:
             # This log is probably correct, but shorter than the leader's. So ask for the entries after its end, not for
-            # those after the commit index. After a restart, that index may be so low that the leader has dropped them.
+            # those after the commit index. After a restart, the commit index may be so low that the leader has already
+            # dropped the entries that follow it.
             return Answer(commit=commit, next_index=log.last[0] + 1, matched=False)
         return mismatch
     held = _count_held(log, entries)

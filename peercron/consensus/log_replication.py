@@ -56,7 +56,7 @@ class FollowerReplication:
         if leader != kernel.leader:
             self._reads.fail_forwarded()
             return None
-        # A heartbeat without news only postpones this member's next election. For that, no step is needed now.
+        # A heartbeat that changes nothing and needs no answer only resets the election time-out. That needs no step.
         return NO_STEP if message["quiet"] and kernel.commit == commit and not kernel.journal.dirty else None
 
     def _append(self, peer: str, message: Message, decision: log_matching.Accept) -> None:
@@ -82,8 +82,8 @@ class FollowerReplication:
     def _check_complete(self, message: Message) -> None:
         """Mark the journal as complete if it has all entries that are committed in the leader's log.
 
-        If the journal had lost committed entries, it has them again now. The last committed entry must be of the
-        leader's own term, because a new leader may not know yet which earlier entries are committed.
+        In that case, the journal has regained any committed entries that it had lost. The last committed entry must
+        also be of the leader's own term, because a new leader may not know yet which earlier entries are committed.
         """
         journal, commit = self._kernel.journal, self._kernel.commit
         if commit >= message["commit_index"] and journal.term_at(commit) == message["term"]:

@@ -47,7 +47,8 @@ class LogStorage:
         self.journal, self.snapshots = journal, snapshots
         #: Index of the last entry that a durable snapshot covers. Without a snapshot: index of the log's first entry.
         self.snapshot_index = 0
-        #: True: a follower needs a snapshot, and this member has none, or probably a damaged one.
+        #: True: this member should write a snapshot soon. A follower needs one, and this member's snapshot is missing
+        #: or probably damaged.
         self.snapshot_wanted = False
         #: When a part of a snapshot was last sent to a follower, in monotonic seconds.
         self.snapshot_sent_s = float("-inf")
@@ -87,7 +88,7 @@ class LogStorage:
         return self._first_configurations(machine)
 
     def configurations_from(self, index: int, configuration: Configuration) -> Configurations:
-        """Return `configuration`, which holds as of `index`, together with the later ones in the journal."""
+        """Return `configuration`, which is in effect at `index`, together with the later ones in the journal."""
         configurations = Configurations(index, configuration)
         configurations.append(self.journal[index + 1 - self.journal.base[0] :])
         return configurations

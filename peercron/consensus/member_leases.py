@@ -1,12 +1,12 @@
 """Session leases: how long a member may run its work. Both the member and the leader measure the time.
 
-A member renews its session by messages that are not log entries. By the member's own clock, the lease begins when
-the member sends a renewal that the leader then confirms. By the leader's clock, the lease begins later, when the
-renewal arrives.
+A member renews its session by messages that are not log entries. The member measures the lease from the time when it
+sent the last renewal that the leader has confirmed. The leader measures the lease from a later time: the arrival of the
+renewal.
 
 The leader confirms a renewal only after a majority has confirmed that this leader still leads. So any later leader is
-elected after the lease began. A new leader waits for a whole lease before it gives the member's work to others. By then
-the lease has also ended by the member's own clock.
+elected after the lease began. A new leader waits for the full length of a lease before it gives the member's work to
+others. By then the lease has also ended by the member's own clock.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-#: Maximum difference in speed between the clocks of two machines, as a share: 2 %.
+#: Maximum difference in speed between the clocks of two machines, as a fraction (2 %).
 CLOCK_RATE_SHARE: Final = 0.02
 Session = tuple[str, int]  # (member id, session number)
 
@@ -69,7 +69,7 @@ class SessionLease:
 
 @dataclass(slots=True)
 class SessionLeases:
-    """The leases of all sessions, as the leader measures them. Each new leader begins to measure again.
+    """The leases of all sessions, as the leader measures them. A new leader restarts the timer of every lease.
 
     Once the leader has proposed the end of a session, it never confirms that session again. Even if the proposal seems
     lost, it may still be committed.
@@ -101,8 +101,9 @@ class SessionLeases:
         Args:
             open_sessions: the sessions in the replicated state.
             now_s: monotonic seconds.
-            every_s: the interval of these calls. If a call is late, this process was stalled, and renewals may be
-                waiting unread. So the delay does not count.
+            every_s: the normal interval between calls. If more than twice this time has passed since the last call,
+                this process was stalled, and renewals may be waiting unread. Then the leases are extended by the time
+                since the last call.
         """
         if self._checked_s is not None and now_s - self._checked_s > 2 * every_s:
             delay_s = now_s - self._checked_s

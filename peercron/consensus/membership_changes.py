@@ -16,7 +16,8 @@ class MembershipChanges:
     """Appends configurations to the log of a leader. A new voter or witness begins as a learner and is promoted here.
 
     Args:
-        round_s: a learner is promoted after a round of catching up that took less than this; see `promote_learners`.
+        round_s: a learner is promoted once it finishes a round of catching up in less than this many seconds; see
+            `promote_learners`.
     """
 
     def __init__(
@@ -32,7 +33,7 @@ class MembershipChanges:
         """Append a configuration with these seats to the log. It takes effect at once.
 
         Returns:
-            None if the configuration is in the log, else the reason why not.
+            None if the configuration was appended, otherwise the reason why it was refused.
         """
         if not self._kernel.noop_applied:
             return "this member does not lead, or has not committed an entry since its election"

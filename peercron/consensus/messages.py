@@ -16,8 +16,8 @@ SNAPSHOT_CHUNK_BYTES: Final = 256 << 10
 
 #: An election waits for these messages. So the driver handles them before other work of the event loop.
 ELECTION_MESSAGES: Final = frozenset({"prevote", "prevote_ok", "request_vote", "response_vote"})
-#: These messages promise nothing about this member's disk, so they are sent before the journal is flushed. A candidate
-#: that has sent `request_vote` flushes its own vote before it handles any answer.
+#: These messages are sent before the journal is flushed, because they do not claim that anything is on disk. A
+#: candidate that has sent `request_vote` flushes its own vote before it handles any answer.
 EARLY_MESSAGES: Final = frozenset({"prevote", "prevote_ok", "request_vote", "propose"})
 
 Message = dict[str, Any]

@@ -26,8 +26,8 @@ class Membership:
         self, configurations: Configurations, kernel: Kernel, election_rules: ElectionRules, read_index: ReadIndex
     ) -> None:
         self._kernel, self._election_rules, self._read_index = kernel, election_rules, read_index
-        #: True: this member is a voter in the acting configuration, so it may campaign. Every member answers requests
-        #: for votes, because the peer that asks may know a newer configuration.
+        #: True: this member is a voter in the acting configuration, so it may campaign. Even if this is False, the
+        #: member answers requests for votes, because the candidate may know a newer configuration.
         self.votes = False
         self.is_witness = False
         self.learners: tuple[str, ...] = ()

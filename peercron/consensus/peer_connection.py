@@ -48,7 +48,7 @@ class PeerConnection(asyncio.Protocol):
     Args:
         owner: the transport.
         dials: whether this member makes the connection.
-        expect: the member id that must answer; None: any.
+        expect: the member id that the peer must have, or None to accept any member.
         discovers: whether this member dials an address without knowing which member listens there. If the two members
             are already connected, the transport closes the new connection.
     """
@@ -112,7 +112,7 @@ class PeerConnection(asyncio.Protocol):
                 if not self.rejected:
                     self._owner.message(self, unpack(payload))
         except Exception as error:  # noqa: BLE001 - no message of a peer may stop the event loop
-            self._write(self._channel.take())  # the rest of the handshake, so that the peer too can see what is wrong
+            self._write(self._channel.take())  # send the rest of the handshake, so that the peer sees the error too
             self._refuse(error)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -128,9 +128,9 @@ class PeerConnection(asyncio.Protocol):
         self._write(self._channel.seal(payload))
 
     def reject(self, message: Mapping[str, Any]) -> None:
-        """Send a last message, and ignore all that the peer still sends.
+        """Send a last message, and ignore everything that the peer sends afterwards.
 
-        The peer closes the connection. If this member closed it, the message could get lost: closing a socket with
+        Closing is left to the peer. If this member closed at once, the message could get lost: closing a socket with
         unread bytes resets the connection.
         """
         if not self.rejected:

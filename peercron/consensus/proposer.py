@@ -1,7 +1,8 @@
 """Proposer: sends the proposals of one session, and repeats each until its verdict is known or its deadline has passed.
 
-The verdict is known when this member itself has applied the proposal. So a client that gets the answer can read its own
-write from this member. It is safe to send a proposal again, because the state machine remembers the verdicts.
+The verdict is the result of the command. It is known when this member itself has applied the proposal. So a client that
+gets the answer can read its own write from this member. It is safe to send a proposal again, because the state machine
+remembers the verdicts.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ class _Pending:
     payload: bytes
     verdict: asyncio.Future[Verdict]
     deadline_s: float
-    #: True: the proposal is sent once, to this member itself. If this member does not lead, the proposal is dropped.
+    #: True: the proposal is never forwarded to another member or sent again. It is dropped unless this member leads.
     here: bool = False
     #: How often the proposal was sent.
     sent: int = 0
@@ -48,7 +49,7 @@ class Proposer:
         member: the id of this member.
         send: sends (sequence number, payload) pairs to the leader, if there is one.
         send_here: appends such pairs to the log if this member leads, and drops them otherwise.
-        objection: returns an error message if some members do not know a command yet. Otherwise empty.
+        objection: returns an error message if some members do not support a command yet, and "" otherwise.
     """
 
     def __init__(
@@ -85,7 +86,7 @@ class Proposer:
         Args:
             command: the command.
             deadline_s: when to stop waiting for the verdict, in monotonic seconds.
-            here: send the command only to this member itself, which drops the command if it does not lead.
+            here: do not forward the command to another member. The command is dropped unless this member leads.
             once: a key under which the command is applied only once, whichever member proposes it.
             by: the name of the caller, for the audit log. Only for a cluster with feature level 3 or higher.
 
@@ -94,7 +95,7 @@ class Proposer:
 
         Raises:
             Busy: too many proposals are pending.
-            Refused: the command is too large for the log, or not all members know it yet.
+            Refused: the command is too large for the log, or some members do not support it yet.
         """
         if len(self._pending) >= PENDING_MAX:
             raise Busy
@@ -142,7 +143,7 @@ class Proposer:
             return
         if isinstance(verdict, Refused) and verdict.code is Refusal.STALE_SESSION and pending.sent > 1:
             # The state machine has refused a proposal that was sent more than once. An earlier copy may have been
-            # applied before the session ended.
+            # applied before the session ended, so the outcome is unknown.
             pending.verdict.set_exception(OutcomeUnknown())
         else:
             pending.verdict.set_result(verdict)

@@ -1,8 +1,9 @@
 """The Raft kernel: pysyncobj's elections, votes and commits, driven step by step.
 
 Only this module uses pysyncobj, in version 0.3.17. This module replaces pysyncobj's disk, network, clock and pickle,
-starts none of its threads, and overrides some of its private methods. So a node checks the hash of `syncobj.py` when it
-starts. `log_matching` and `elections` check the messages of the peers before pysyncobj sees them.
+starts none of its threads, and overrides some of its private methods. Because it relies on these internals, a node
+checks the hash of `syncobj.py` when it starts. `log_matching` and `elections` check the messages of the peers before
+pysyncobj sees them.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ MODULE_SEAMS: Final = ("createJournal", "createPoller", "monotonicTime", "pickle
 
 #: Once an append message holds this many bytes of commands, the leader adds no further entry to it.
 APPEND_BYTES_MAX: Final = 512 << 10
-#: While a follower has not acknowledged this many bytes of commands, the leader sends it no further entries.
+#: The leader pauses sending entries to a follower while this many bytes of commands await its acknowledgement.
 WINDOW_BYTES_MAX: Final = 4 << 20
 #: At least one in this many heartbeats asks all followers for an acknowledgement. The other heartbeats ask only the
 #: followers that may lack entries.
@@ -52,7 +53,7 @@ ACKNOWLEDGE_EVERY: Final = 4
 #: sends the index alone. If a follower waits for a committed entry, the leader sends the index at once.
 ANNOUNCE_AFTER_S: Final = 0.002
 #: Once a step has applied entries of this many bytes, the other entries wait for the next step. Between two steps the
-#: event loop handles heartbeats and lease renewals. An entry counts with its length plus the number that
+#: event loop handles heartbeats and lease renewals. The size of an entry is its length plus the extra bytes that
 #: `KernelCallbacks.apply` returns for it.
 APPLY_BYTES_MAX: Final = 16 << 10
 
@@ -224,7 +225,7 @@ class Kernel(upstream.SyncObj):  # type: ignore[misc]
         #: (index of its last entry, size of its commands in bytes).
         self._in_flight: dict[str, list[tuple[int, int]]] = {}
         self._announced_commit = self._heartbeats = 0
-        #: When the leader must send the new commit index. Infinite: no index waits to be sent.
+        #: When the leader must send the new commit index. Infinity if there is no new index to send.
         self._announce_at_s = float("inf")
         #: Highest index that was passed to `await_entry`.
         self._awaited_index = 0
@@ -311,8 +312,9 @@ class Kernel(upstream.SyncObj):  # type: ignore[misc]
             self._SyncObj__raftNextIndex[node] = max(was_next, acknowledged + 1)
 
     def append(self, command: bytes) -> None:
-        """Let the next `tick` add a command to the leader's log and send it. If the leader steps down in that tick,
-        the command is lost.
+        """Queue a command. The next `tick` adds it to the leader's log and sends it to the followers.
+
+        If the leader steps down in that tick, the command is lost.
         """
         assert self.is_leader
         self._applyCommand(command, None, BATCH[0])
@@ -338,7 +340,7 @@ class Kernel(upstream.SyncObj):  # type: ignore[misc]
                 self._announce_commit()
 
     def await_entry(self, index: int) -> None:
-        """Let `tick` tell the followers as soon as the entry at `index` is committed. One of them waits for it."""
+        """Note that a follower waits for the entry at `index`, so that `tick` announces its commit without delay."""
         self._awaited_index = max(self._awaited_index, index)
 
     def force_heartbeat(self) -> None:
@@ -346,9 +348,9 @@ class Kernel(upstream.SyncObj):  # type: ignore[misc]
         self._SyncObj__newAppendEntriesTime = 0.0
 
     def campaign_by(self, deadline_s: float) -> None:
-        """Let the election time-out end at `deadline_s` or earlier."""
-        # pysyncobj campaigns only if the time-out has ended before the turn. So the time-out ends 1 ms before
-        # `deadline_s`, and a turn at exactly `deadline_s` campaigns.
+        """Shorten the election time-out, if necessary, so that it ends by `deadline_s`."""
+        # pysyncobj campaigns only if the time-out ended strictly before the current time. Subtract 1 ms, so that
+        # this member already campaigns in a turn at exactly `deadline_s`.
         self._SyncObj__raftElectionDeadline = min(self.election_deadline_s, deadline_s - 0.001)
 
     def forget_leader(self) -> None:
@@ -356,7 +358,7 @@ class Kernel(upstream.SyncObj):  # type: ignore[misc]
         self._SyncObj__raftLeader = None
 
     def extend_election_timeout(self, deadline_s: float) -> None:
-        """Let the election time-out end at `deadline_s` or later, and act as if all peers had just sent a message.
+        """Extend the election time-out to at least `deadline_s`, and act as if all peers had just sent a message.
 
         Call this after this process was stalled, because messages of the peers may be waiting unread.
         """

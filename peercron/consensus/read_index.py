@@ -1,6 +1,6 @@
 """Read index: a leader's proof that it still leads, for linearizable reads (Raft dissertation, section 6.4).
 
-A leader numbers its steps. Its append messages carry the number of the step, and the followers return the last number
+A leader numbers its steps. Its append messages carry the number of the step, and the followers echo the last number
 that they have seen. A read that arrived before step n is answered when a majority has seen the number n. This proves
 that the leader still led after the read had arrived. For an urgent read, the leader sends a message at once. Other
 reads wait for the next heartbeat that the followers must acknowledge.
@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 class ReadIndex:
     """The reads that wait for a proof of leadership."""
 
-    #: Number of the current `Replica.step`, counted since this member started. A new term does not reset the count. So
-    #: a late answer never counts for another step.
+    #: Number of the current `Replica.step`, counted since this member started. A new term does not reset the count, so
+    #: a late acknowledgement cannot be mistaken for that of a later step.
     step: int = 0
     #: The voters except this member. Only their acknowledgements count.
     voters: tuple[str, ...] = ()
@@ -44,7 +44,7 @@ class ReadIndex:
         self._new_urgent |= urgent
 
     def assign_step(self, commit_index: int) -> bool:
-        """Let the new reads wait for the current step, with `commit_index` as their read index.
+        """Make the new reads wait until a majority has seen the current step. `commit_index` becomes their read index.
 
         Returns:
             Whether one of the new reads is urgent.

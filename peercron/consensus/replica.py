@@ -39,10 +39,10 @@ from peercron.core.model.members import Configuration, Seat
 from peercron.errors import TooOld
 from peercron.wire.untyped_msgpack import unpack
 
-#: `raft.APPLY_BYTES_MAX` limits how many bytes one step applies. Each command counts with its length plus these bytes,
-#: because many small commands are more work than one large command.
+#: `raft.APPLY_BYTES_MAX` limits how many bytes one step applies. For this limit, these bytes are added to the length
+#: of each command, because many small commands are more work than one large command.
 COMMAND_COST_BYTES: Final = 512
-#: If no message arrives, a member without a vote calls `Replica.step` after this time. It has no election time-out.
+#: Interval of the steps of a non-voting member while no message arrives. Such a member has no election time-out.
 NO_VOTE_STEP_S: Final = 1.0
 
 
@@ -135,8 +135,10 @@ class Replica:
             self._reads.fail_forwarded()
 
     def receive(self, peer: str, message: object, now_s: float) -> bool:
-        """Handle a message of a peer. Returns whether a step must follow now. Otherwise the next regular step is early
-        enough.
+        """Handle a message of a peer.
+
+        Returns:
+            True if the caller must run a step now. False if the next regular step is early enough.
 
         Raises:
             ProtocolError: the message is malformed. Close the connection.
@@ -170,7 +172,7 @@ class Replica:
         self._transfer.start(to, until_s)
 
     def change(self, seats: tuple[Seat, ...]) -> str | None:
-        """Change the members. Returns None, or why that is not possible now; see `MembershipChanges.change`."""
+        """Change the members. Returns None on success, or why the change is refused; see `MembershipChanges.change`."""
         return self._changes.change(seats)
 
     def begin_snapshot(self) -> SnapshotWriter:
@@ -186,7 +188,8 @@ class Replica:
         Args:
             now_s: monotonic seconds.
             wall_ms: the wall clock in milliseconds.
-            late: whether this process was stalled. If so, the silence of the peers says nothing about them.
+            late: whether this process was stalled. If so, messages may be waiting unread, and the election time-out is
+                extended.
         """
         kernel = self.kernel
         kernel.set_time(now_s)

@@ -31,7 +31,7 @@ class SnapshotInstall:
         self._sent_whole: dict[str, tuple[int, int]] = {}
 
     def offer(self, peer: str) -> None:
-        """Offer the newest snapshot to a follower. If there is none yet, let this member write one soon."""
+        """Offer the newest snapshot to a follower. If there is none yet, ask the snapshotter to write one."""
         offer = self._transfer.offer(self._kernel.term)
         if offer is not None:
             self._outbox.send(peer, offer)
@@ -85,7 +85,7 @@ class SnapshotInstall:
         """Make the snapshot durable, restore the state from it, and then drop the entries that it covers.
 
         Raises:
-            TooOld: a newer version wrote the snapshot. The snapshot was removed again, and the log has not changed.
+            TooOld: a newer version wrote the snapshot. The snapshot file is then removed, and the log stays unchanged.
         """
         storage = self._storage
         info = writer.finish()

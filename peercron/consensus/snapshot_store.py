@@ -68,7 +68,7 @@ def split_header(chunks: Iterable[bytes]) -> tuple[bytes, Iterator[bytes]]:
 
 
 def header_end(begun: bytes) -> int | None:
-    """Return where the header ends in a snapshot that begins with `begun`. None: `begun` ends within the header."""
+    """Return where the header ends in a snapshot that begins with `begun`, or None if the header is incomplete."""
     if len(begun) < _HEADER_LENGTH.size:
         return None
     end: int = _HEADER_LENGTH.size + _HEADER_LENGTH.unpack_from(begun)[0]

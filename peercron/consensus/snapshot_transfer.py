@@ -63,7 +63,7 @@ class SnapshotTransfer:
         }
 
     def serve(self, message: Message) -> Message | None:
-        """Return the requested chunk. None: this member does not have the chunk, or has removed the snapshot."""
+        """Return the requested chunk, or None if this member has no such chunk or has removed the snapshot."""
         wanted = (message["index"], message["last_term"])
         info = next((i for i in self._store.all() if (i.index, i.term) == wanted), None)
         if info is None or not 0 <= message["offset"] < info.size:
@@ -95,8 +95,9 @@ class SnapshotTransfer:
         return []
 
     def on_chunk(self, message: Message, now_s: float) -> tuple[SnapshotWriter | None, list[Message]]:
-        """Write a chunk. Returns (writer, requests to send). The writer is None unless the snapshot is now complete and
-        verified.
+        """Write a chunk, and return (writer, requests to send).
+
+        The writer is returned only if the snapshot is now complete and verified. Otherwise it is None.
         """
         download = self._download
         if download is None or (message["index"], message["last_term"]) != (download.info.index, download.info.term):
@@ -114,7 +115,7 @@ class SnapshotTransfer:
         return download.writer, []
 
     def drop_download(self, applied: int) -> bool:
-        """End the current download if its snapshot covers no entry after `applied`. Returns whether it was ended."""
+        """Cancel the download if its snapshot ends at or before index `applied`. Returns whether it was cancelled."""
         download = self._download
         if download is None or download.info.index > applied:
             return False

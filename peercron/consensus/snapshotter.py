@@ -22,28 +22,28 @@ T = TypeVar("T")
 #: Default of the journal limit: a snapshot is due when the newest segment of the journal has more bytes than this. The
 #: limit keeps restarts short.
 SNAPSHOT_JOURNAL_BYTES: Final = 16 << 20
-#: If the state is large, the journal limit is higher: the size of the last snapshot divided by this number. With a
-#: lower limit, the whole state would be written too often, although little of it has changed. With a still higher
-#: limit, restarts would be slow, because they apply the whole segment again.
+#: The journal limit is at least the size of the last snapshot divided by this number, so it grows with the state. A
+#: larger divisor would write a large state too often, although little of it has changed. A smaller divisor would slow
+#: down restarts, because they replay the whole segment.
 SNAPSHOT_PER_JOURNAL: Final = 16
 #: A member is catching up if it still has to apply more than this many committed entries. It should apply them before
 #: it writes a snapshot: the snapshot does not cover them, so they would be written to the journal a second time.
 BEHIND_MAX: Final = 16
 #: The journal limit is this many times higher for a member that is catching up, and for a leader that sends a snapshot
-#: to a follower. So they write their next snapshot later. A newer snapshot would make the follower begin again, and a
-#: slow follower would never catch up.
+#: to a follower. This delays their next snapshot. A newer snapshot of the leader would make the follower restart its
+#: download, so a slow follower might never catch up.
 BEHIND_FACTOR: Final = 4
-#: If no follower has requested a part of a snapshot for this long, the leader no longer counts as sending one.
+#: For BEHIND_FACTOR, a leader counts as sending a snapshot for this long after a follower's last request for a chunk.
 INSTALL_S: Final = 10.0
 #: The journal limit of a leader with followers is multiplied by this factor. So the leader writes its snapshot later
 #: than the followers, which helps if the members share a disk.
 LEADER_FACTOR: Final = 1.5
-#: While a snapshot is written, the event loop can do other work after each slice. A slice ends after SLICE_S or
-#: SLICE_BYTES.
+#: The state is encoded for a snapshot in slices, so that the event loop can do other work between them. A slice ends
+#: after SLICE_S seconds or SLICE_BYTES bytes, whichever comes first.
 SLICE_S: Final = 0.002
 SLICE_BYTES: Final = 256 << 10
-#: Pause after a snapshot that failed. Each further try adds a segment to the journal, and the old segments can be
-#: removed only after a finished snapshot.
+#: Pause before a failed snapshot is tried again. Without it, journal segments would pile up: each try adds one, and the
+#: old ones can be removed only after a snapshot has succeeded.
 RETRY_S: Final = 5.0
 
 
@@ -159,7 +159,7 @@ class Snapshotter:
             future = self._loop.run_in_executor(None, work_unless_dropped)
         except RuntimeError:
             # No thread could be started, but the executor keeps the work for its next free thread. By then the file may
-            # be removed, or belong to a later snapshot. So the work must do nothing.
+            # be removed, or belong to a later snapshot. So mark the work as dropped, which makes it do nothing.
             with lock:
                 dropped = True
             raise

@@ -18,7 +18,7 @@ class Output:
     early: list[tuple[str, Message]] = field(default_factory=list)
     late: list[tuple[str, Message]] = field(default_factory=list)
     #: Answers to reads, as (token, log index). The state at this index holds every write that was acknowledged before
-    #: the read began. An index of None: the read has failed, because no leader has answered.
+    #: the read began. The index is None if the read has failed because no leader has answered.
     reads: list[tuple[int, int | None]] = field(default_factory=list)
     #: Sequence numbers of proposals that the leader did not accept, because its queue was full.
     busy: list[int] = field(default_factory=list)
@@ -38,7 +38,7 @@ class Outbox:
         #: Peers that have a connection to this member. Messages to others are dropped.
         self.connected: set[str] = set()
         self.output = Output()
-        #: The step number in the leader's last append message. Acknowledgements return this number; see `read_index`.
+        #: The step number in the leader's last append message. Acknowledgements echo this number; see `read_index`.
         self.leader_step = 0
 
     def send(self, peer: str, message: Message) -> None:
@@ -49,8 +49,8 @@ class Outbox:
         message["_w"] = self._clocks.wall_ms(self._kernel.now_s)
         if message["type"] == "append_entries" and self._kernel.is_leader:
             message["step"] = 0 if message["quiet"] else self._read_index.step
-            # A leader that is the only voter may commit entries before they are on the disk. So the commit index in its
-            # messages is true only after the flush.
+            # A leader that is the only voter may commit entries before they are on the disk. So its messages, which
+            # carry the commit index, must wait for the flush.
             (self.output.early if self._kernel.quorum > 1 else self.output.late).append((peer, message))
             return
         if message["type"] == "next_node_idx":

@@ -26,8 +26,8 @@ class Restoration(Protocol):
 class StreamingRestore:
     """Passes a snapshot, without its header, on to a `Restoration`.
 
-    Until the digest of the whole snapshot is verified, the bytes may be anything. So `feed` raises no error.
-    `take_over`, which is called after the check, raises the first error that `feed` met.
+    Until the digest of the whole snapshot is verified, the bytes may be anything. So `feed` does not raise its first
+    error but stores it. `take_over`, which is called after the digest is verified, raises the stored error.
     """
 
     def __init__(self, restoration: Restoration) -> None:

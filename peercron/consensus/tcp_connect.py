@@ -1,4 +1,4 @@
-"""Connects to a member by TCP. A slow name server does not use up the time for the connection."""
+"""Connects to a member by TCP. The DNS look-up and the connection attempt have separate time limits."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def connect(
         timeout_s: time limit for each address, including the TLS handshake. The look-up of the name does not count.
 
     Raises:
-        OSError, TimeoutError: there is no connection.
+        OSError, TimeoutError: the look-up or the TLS handshake failed, or no address accepted the connection in time.
     """
     loop = asyncio.get_running_loop()
     async with asyncio.timeout(LOOK_UP_TIMEOUT_S):
@@ -47,7 +47,7 @@ async def connect(
 
 
 async def _look_up(host: str, port: int) -> list[str]:
-    """Return the IP addresses of a host, at least one. Raises OSError."""
+    """Return the IP addresses of a host, at least one. Raises OSError if the name cannot be resolved."""
     if is_ip_address(host):
         return [host]
     try:

@@ -1,4 +1,4 @@
-"""Transport: one authenticated TCP connection to each peer, made again whenever it breaks.
+"""Transport: one authenticated TCP connection to each peer, re-established whenever it breaks.
 
 If two members have dialed each other, they keep the connection that was made by the member with the larger id. Each
 member sends an empty frame once a second, to show that it is alive. A member that has received nothing for some seconds
@@ -55,7 +55,7 @@ class PeerAdmission(Protocol):
     """Accepts or rejects peers that have the cluster's secret. It is also told when a peer rejects this member."""
 
     def rejection(self, claim: Claim) -> tuple[str, str] | None:
-        """Return why a peer must be rejected, as (code, detail). None: it is accepted."""
+        """Return why a peer must be rejected, as (code, detail), or None if the peer is accepted."""
 
     def refused(self, peer: str, code: str, detail: str) -> None:
         """Handle a rejection of this member by a peer."""
@@ -63,7 +63,7 @@ class PeerAdmission(Protocol):
     def session_of_copy(self, claim: Claim) -> int:
         """Check whether a second process seems to use a copy of the peer's data directory.
 
-        Returns the session that this process has opened. 0: there seems to be no such process.
+        Returns the number of the session that the second process has opened, or 0 if there seems to be no such process.
         """
 
     def session_reported(self, session: int) -> None:
@@ -77,7 +77,7 @@ class Transport:
     """The connections of one member.
 
     Args:
-        credentials: what this member shows to its peers.
+        credentials: what this member uses to identify and authenticate itself in the handshake.
         peers: member id -> (host, port). `set_peers` changes them.
         listener: gets the messages.
         admission: decides which members are accepted. None: every member that has the cluster's secret is accepted, and
@@ -146,7 +146,7 @@ class Transport:
                 connection.close()
 
     def set_session(self, session: int) -> None:
-        """Show this session number to peers from now on."""
+        """Set the session number that this member sends in the handshakes of new connections."""
         self.credentials = replace(self.credentials, session=session)
 
     def set_peers(self, peers: Mapping[str, Address], hints: Iterable[Address] = ()) -> None:
@@ -182,7 +182,7 @@ class Transport:
 
         Args:
             address: where to connect.
-            expect: the member id that must answer; None: any.
+            expect: the member id that the peer must have, or None to accept any member.
         """
         tls = self._certificates.current.peer_client if self._certificates else None
         try:
@@ -205,8 +205,8 @@ class Transport:
     def opened(self, connection: PeerConnection) -> bool:
         """Register a new connection. Returns False if this transport is closing.
 
-        If too many peers have not proven that they have the cluster's secret, the oldest of their connections is
-        closed. Members prove this at once, so strangers cannot keep them out.
+        If too many peers have not yet proven that they have the cluster's secret, the oldest of their connections is
+        closed. Members send their proof at once, so idle connections of strangers cannot lock them out.
         """
         if self.closing:
             return False
@@ -276,16 +276,16 @@ class Transport:
         new, old = connection.claim, older.claim
         if new.session and old.session and new.session != old.session and new.incarnation == old.incarnation:
             # The peer has restarted, or a second process runs with a copy of its data directory. In both cases, keep
-            # the connection of the newer process. If the older process still runs, it connects again: see
-            # `_reject_copy`.
+            # the connection of the newer process. If the older process still runs, it reconnects, and then
+            # `_reject_copy` checks whether the data directory is in use twice.
             return new.session > old.session
         return older.dials == connection.dials or older.dials != (self.me > new.member)
 
     def _reject_copy(self, connection: PeerConnection) -> bool:
         """Reject the peer if its data directory seems to be in use twice. Returns whether it was rejected.
 
-        Only the peer knows all session numbers that it has used, so it decides whether it must stop. If not, it dials
-        again.
+        The peer then decides whether it must stop, because only the peer knows all session numbers that it has used. If
+        it keeps running, it dials again.
         """
         session = self._admission.session_of_copy(connection.claim) if self._admission is not None else 0
         if session:
@@ -312,9 +312,9 @@ class Transport:
             self._remove(peer)
 
     def _host_of(self, claim: Claim) -> str:
-        """Return the host of the peer's address. Empty: it is not known.
+        """Return the host of the peer's address, or "" if the address is unknown.
 
-        The address that the peer claims comes first, because a member that has moved claims its new address.
+        The address in the peer's claim takes precedence over the configured one, because the peer may have moved.
         """
         with suppress(ValueError):
             return split_address(claim.address)[0]

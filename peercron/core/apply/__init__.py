@@ -228,8 +228,8 @@ def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
     """Apply one command to the state. `now_ms`: the leader's time, in UTC.
 
     An exception in the command's function becomes a refusal (internal), and `state.internal_error` keeps the exception.
-    Only MemoryError is raised. It can happen on one member alone. If that member refused the command, its state would
-    differ from the others.
+    Only MemoryError is re-raised, because it can happen on one member alone. If that member refused the command, its
+    state would differ from that of the other members.
 
     >>> apply(ClusterState(), PutKey("default", "stock", b"10"), now_ms=1_000)
     Done(index=1, value=1)
@@ -237,7 +237,7 @@ def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
     state.index += 1
     if now_ms > state.now_ms:
         state.now_ms = now_ms
-    level = state.level  # the command that raises the feature level is itself applied in the old level
+    level = state.level  # the command that raises the feature level is itself applied at the old level
     try:
         if level < levels.LEVEL and level_of(command) > level:
             return in_level(Refused(state.index, Refusal.UNSUPPORTED, objection(state, command)), level)
@@ -260,15 +260,16 @@ def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
 
 
 def in_level(verdict: Verdict, level: int) -> Verdict:
-    """Return the verdict with its reason as this feature level stores it: as a code or as a sentence."""
+    """Return the verdict with a refusal's reason in the form that this feature level stores: a code or a sentence."""
     if type(verdict) is Refused:
         return replace(verdict, detail=stored(level, verdict.detail))
     return verdict
 
 
 def apply_proposal(state: ClusterState, proposal: Proposal, now_ms: int) -> Verdict:
-    """Apply a command that a member has sent, and store the result. If the command arrives again, return the stored
-    result.
+    """Apply a command that a member has sent, and store and return the result.
+
+    If the same proposal arrives again, return the stored result without applying the command again.
     """
     if type(proposal.command) is OpenSession:
         return _open_session(state, proposal, proposal.command, now_ms)
@@ -316,7 +317,8 @@ def _open_session(state: ClusterState, proposal: Proposal, command: OpenSession,
 def _raise_floor(state: ClusterState, proposal: Proposal, results: dict[int, Verdict]) -> None:
     """Drop the results that the sender no longer needs: those with a sequence number below `proposal.floor`.
 
-    The floor may rise by far more than there are results. So the loop takes at most one step for each stored result.
+    The floor may rise by far more than the number of stored results. In that case, the function iterates over the
+    stored results instead of over the sequence numbers between the old and the new floor.
     """
     old, new = state.floors[proposal.member], min(proposal.floor, proposal.seq)
     if new <= old:
