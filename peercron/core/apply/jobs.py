@@ -15,7 +15,14 @@ from peercron.core.apply.job_locks import leave_lock_queue
 from peercron.core.apply.jobs_by_topic import index_triggers, too_many_listeners, unindex_triggers
 from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_item_runs import move_waiting_runs
-from peercron.core.apply.runs import admit, cancel, live_runs, overlap_obstacle, update_waiting_runs, waiting_runs
+from peercron.core.apply.runs import (
+    admit,
+    cancel,
+    live_runs,
+    live_runs_and_shards,
+    overlap_obstacle,
+    update_waiting_runs,
+)
 from peercron.core.apply.slice_mode import arrange
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -228,10 +235,10 @@ def _edit(state: ClusterState, present: Job, definition: Definition) -> Job:
         state.cursors[job.uid] = Cursor(after_ms, paused_through_ms=cursor.paused_through_ms)
     follow_upstreams(state, job, present.definition)
     if definition.pool != present.definition.pool:
-        for run in waiting_runs(state, job.uid):
+        for run in live_runs_and_shards(state, job.uid):
             leave_pool_queue(state, run)
     if definition.lock != present.definition.lock:
-        for run in waiting_runs(state, job.uid):
+        for run in live_runs_and_shards(state, job.uid):
             leave_lock_queue(state, run)
     if definition.overlap is not present.definition.overlap:
         update_waiting_runs(state, job)

@@ -230,7 +230,7 @@ def live_runs(state: ClusterState, job_uid: str) -> list[Run]:
     return [state.runs[run_id] for run_id in state.live_runs.get(job_uid, ())]
 
 
-def waiting_runs(state: ClusterState, job_uid: str) -> list[Run]:
+def live_runs_and_shards(state: ClusterState, job_uid: str) -> list[Run]:
     """Return all live runs and shards of the job: those that wait, but also those that are running."""
     live = live_runs(state, job_uid)
     return [*live, *(shard for run in live for shard in live_shards(state, run))]
