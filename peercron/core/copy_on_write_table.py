@@ -17,7 +17,7 @@ class Table(dict[K, V]):
     """A dict that can take snapshots of itself. Later changes of the dict do not change a snapshot.
 
     Copying a large dict takes long, because Python updates the reference count of each row. A snapshot copies only the
-    keys. Before a row changes, the table gives the old row to the snapshots that are still in use.
+    keys. Before a row changes, the table saves the old row in the snapshots that are still in use.
 
     >>> table = Table(a=1, b=2)
     >>> then = table.snapshot()
@@ -42,7 +42,7 @@ class Table(dict[K, V]):
         return view
 
     def _save(self, key: K) -> None:
-        """Give the current row to all snapshots. Call this before the row changes."""
+        """Save the current row of `key` in all snapshots. Call this before the row changes."""
         views = self._views
         if not views:
             self._views = None

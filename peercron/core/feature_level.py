@@ -94,8 +94,8 @@ LEVEL: Final = 3
 #: The release that introduced each level.
 RELEASES: Final[dict[int, str]] = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0"}
 
-#: Command, row, (row, field) or (enum, value) -> the level that added it. Everything else is of level 1. An entry never
-#: changes after its release.
+#: Command, row, (row, field) or (enum, value) -> the level that added it. Everything else is of level 1. An entry must
+#: not be changed once it has been released.
 SINCE: Final[dict[Any, int]] = {
     # Leases.
     OpenClient: 2,
@@ -338,7 +338,8 @@ SINCE: Final[dict[Any, int]] = {
     # The audit log.
     (Proposal, "by"): 3,
     RecordChange: 3,
-    # Not replicated, but in the slice journal, which release 0.2.0 must be able to read until the level rises.
+    # This field is not replicated. It is listed because it is stored in the slice journal, which release 0.2.0 must be
+    # able to read until the cluster's level rises.
     (SlicePlan, "cluster_pause_after_ms"): 3,
 }
 
@@ -347,14 +348,14 @@ LevelOf = Callable[[Any], int]
 
 
 def objection(state: ClusterState, command: Command) -> str:
-    """Return the reason why the cluster's level does not allow the command. Empty: the level allows it."""
+    """Return why the cluster's feature level is too low for the command, or "" if the command is allowed."""
     if state.level >= LEVEL or (needed := level_of(command)) <= state.level:
         return ""
     return coded("needs_release", type(command).__name__, RELEASES[needed], joined(members_behind(state, needed)))
 
 
 def members_behind(state: ClusterState, level: int) -> list[str]:
-    """Return one reason for each member that does not support the level: its old release, or that it has not joined."""
+    """Return a reason for each member that does not support the level: it runs an old release or has not joined."""
     found: list[str] = []
     for member_id in state.seats or state.members:
         member, seat = state.members.get(member_id), state.seats.get(member_id)
@@ -366,7 +367,7 @@ def members_behind(state: ClusterState, level: int) -> list[str]:
 
 
 def joined(reasons: Sequence[str]) -> str:
-    """Return one reason that lists all the given ones. Empty: none was given."""
+    """Combine the reasons into one reason that lists them all. Returns "" if there are none."""
     return reduce(lambda some, more: coded("list", some, more), reasons) if reasons else ""
 
 
@@ -387,14 +388,14 @@ def default_of(field: Field[Any]) -> Any:
 
 
 def info_in_level(info: MemberInfo, level: int) -> MemberInfo:
-    """Return a member's description in which all fields that are newer than this level have their defaults."""
+    """Return `info` with all fields that were added after this level reset to their defaults."""
     late = [field for field in late_fields(type(info)) if SINCE[type(info), field.name] > level]
     return replace(info, **{field.name: default_of(field) for field in late}) if late else info
 
 
 @cache
 def _level_function(annotation: Any) -> LevelOf | None:
-    """Return the function that finds the level of a value of this type. None: all its values are of level 1."""
+    """Return a function that computes the level of a value of this type, or None if the level is always 1."""
     if is_dataclass(annotation) and isinstance(annotation, type):
         return _level_function_of_row(annotation)
     if isinstance(annotation, type) and issubclass(annotation, StrEnum):

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 
 
 class Histogram:
-    """Has one counter per bound. Each value is counted once, at the lowest bound that it does not exceed.
+    """Counts values in buckets. Each value goes into the first bucket whose bound is >= the value.
 
     Args:
-        bounds: ascending. All values above the last bound share one more counter.
+        bounds: the upper bounds of the buckets, ascending. An extra bucket counts the values above the last bound.
 
     >>> lateness = Histogram((10, 100))
     >>> for value_ms in (3, 10, 11, 5_000):

@@ -5,31 +5,31 @@ from __future__ import annotations
 NAME_LENGTH_MAX = 128
 JOBS_MAX = 200_000
 MEMBERS_MAX = 32
-#: Attempts of one run. The run ends after the last of them, even if that attempt failed or was lost.
+#: Maximum number of attempts of one run. If the last one fails or is lost, the run ends without another retry.
 ATTEMPTS_MAX = 16
-#: Attempts that `retry` can add after failures.
+#: Largest `retry.max` of a job: all attempts except the first can be retries.
 RETRIES_MAX = ATTEMPTS_MAX - 1
 #: Default, smallest and largest value of a node's setting `runs_max`, which limits the live attempts of the node.
 NODE_RUNS_MAX = 512
 NODE_RUNS_MAX_MIN = 1
 NODE_RUNS_MAX_MAX = 8_192
-#: Attempts that were assigned to a node and have not started yet. At this limit, the node gets no more attempts until
-#: one of them has started or ended.
+#: Maximum number of attempts that are assigned to one node and have not started yet. At this limit, the node gets no
+#: more attempts until one of them has started or ended.
 NODE_UNSTARTED_MAX = 16
-#: For NODE_UNSTARTED_MAX, this many HTTP or TCP calls count as one attempt. Calls start no process, so they cannot take
-#: the processors away from the node.
+#: For NODE_UNSTARTED_MAX, this many HTTP or TCP calls count as one attempt. Calls count less because they start no
+#: process, so they cannot starve the node of CPU time.
 CALLS_PER_UNSTARTED = 4
-#: When a command makes room on a node, it tries to start at most this many of the runs that wait for this node. The
-#: planner tries the others.
+#: When a command frees capacity on a node, `apply` immediately tries to start up to this many of the runs that wait for
+#: the node. The planner places the remaining runs later.
 ROOM_TRIES_MAX = 4
 #: Upper limit of a job's `processes_max`.
 PROCESSES_MAX_MAX = 32_768
-#: Job classes that are remembered as missing on a node. When more are missing, the oldest is forgotten, and the node
-#: may get jobs of that class again.
+#: How many missing job classes are remembered per node. Beyond this, the class that was reported first is forgotten,
+#: and the node may get jobs of that class again.
 LACKING_KEPT = 256
 #: Ended runs kept in full per job. Older ones remain as ledger entries.
 RUNS_KEPT_PER_JOB = 20
-#: Bytes of ended runs over all jobs. Each job has an equal share, and always keeps its last run.
+#: Total size of the ended runs that are kept for all jobs. Each job has an equal share, and always keeps its last run.
 RUNS_KEPT_BYTES = 256 << 20
 #: Lists of runs show the live runs, and this many of the newest runs of all jobs together.
 RECENT_RUNS_KEPT = 10_000
@@ -39,13 +39,13 @@ LEDGER_KEPT_PER_JOB = 1_000
 LEDGER_KEPT = 2_000_000
 #: Live runs of one job. With overlap = allow, further slots are skipped with a reason.
 LIVE_RUNS_PER_JOB_MAX = 256
-#: Deleted jobs whose runs and ledger can still be read. If there are more, those that were deleted first are dropped as
-#: soon as they have no live run.
+#: How many deleted jobs keep their runs and ledger. Beyond this, the jobs that were deleted first are dropped as soon
+#: as they have no live run.
 DELETED_JOBS_KEPT = 256
 #: Definitions in one ApplyJobs. Checking and storing them blocks the event loop for some tens of milliseconds.
 JOBS_PER_APPLY_MAX = 5_000
-#: Jobs of a file that arrives in parts. Each part is checked when it arrives, so applying the whole file blocks the
-#: event loop no longer than one ApplyJobs.
+#: Maximum number of jobs in a job file that is uploaded in parts. Each part is checked when it arrives, so applying the
+#: whole file blocks the event loop no longer than one ApplyJobs.
 JOBS_PER_FILE_MAX = 20_000
 #: Job files that can arrive in parts at the same time.
 STAGED_FILES_MAX = 4
@@ -53,8 +53,8 @@ STAGED_FILES_MAX = 4
 STAGED_FILE_IDLE_MS = 60_000
 #: Queued runs of one job. At this limit, a job with overlap = queue_all skips further slots, and backfills are refused.
 QUEUED_SLOTS_MAX = 100
-#: Live runs that come from the slots of one job in mode queue. At this limit, the job skips further slots. The rest of
-#: LIVE_RUNS_PER_JOB_MAX stays free for items that clients put into the job's queue.
+#: Mode queue: maximum number of live runs that the slots of one job create. At this limit, further slots are skipped.
+#: The rest of LIVE_RUNS_PER_JOB_MAX stays free for items that clients put into the job's queue.
 POSTED_RUNS_MAX = LIVE_RUNS_PER_JOB_MAX - QUEUED_SLOTS_MAX
 #: Slots in one Fire command. If more slots are due, they take several commands.
 SLOTS_PER_FIRE_MAX = 256
@@ -70,11 +70,11 @@ REASON_LENGTH_MAX = 512
 CHECKPOINT_BYTES_MAX = 64 * 1024
 #: Length of "module:Class", the name of a job class.
 TARGET_LENGTH_MAX = 512
-#: Largest `memory_max` of a job: a process cannot address more memory. Also the largest `keep.output_max`.
+#: Largest `memory_max` and `keep.output_max` of a job. The value is the size of a process's address space.
 MEMORY_BYTES_MAX = 1 << 47
 #: Smallest `keep.history` and `keep.output` of a job.
 KEEP_MS_MIN = 3_600_000
-#: Smallest `keep.output_max` of a job. It has room for one output of the largest size.
+#: Smallest `keep.output_max` of a job. This is enough to keep one output of the maximum size.
 KEEP_OUTPUT_BYTES_MIN = 1 << 20
 
 OWNER_LENGTH_MAX = 512
@@ -87,16 +87,16 @@ URL_LENGTH_MAX = 8_192
 PATH_LENGTH_MAX = 4_096
 #: The last millisecond of the year 9999. Python's `datetime` supports no later instants.
 INSTANT_MS_MAX = 253_402_300_799_999
-#: One planning turn fires the due slots of at most this many jobs, and examines at most this many waiting runs. In
-#: addition, it places the runs for which a node has room again.
+#: One planning turn fires the due slots of at most this many jobs, and examines at most this many waiting runs. Runs
+#: for which a node has free capacity again are placed in addition to these.
 FIRES_PER_PLAN_MAX = 64
 PLACEMENTS_PER_PLAN_MAX = 64
 #: Jobs that one planning turn resumes because their pauses have ended.
 RESUMED_PER_PLAN_MAX = 64
 #: New and edited jobs whose next slot is computed in one planning turn, in addition to the jobs with due slots.
 CURSORS_READ_PER_PLAN_MAX = 64
-#: In one turn, the planner of a new leader examines at most this many jobs, this many waiting runs and this many locks.
-#: This takes some milliseconds.
+#: In one planning turn, a new leader examines at most this many jobs, this many waiting runs and this many locks. Such
+#: a turn takes a few milliseconds.
 JOBS_SEEN_PER_PLAN_MAX = 1_000
 #: Due slots of all jobs in one planning turn. At this limit, the other jobs wait for the next turn.
 SLOTS_LISTED_PER_PLAN_MAX = 1_024
@@ -112,7 +112,7 @@ POOL_SIZE_MAX = 100_000
 #: Number of access tokens, and the longest lifetime of a token that expires: ten years.
 TOKENS_MAX = 1_000
 TOKEN_MS_MAX = 3_660 * 24 * 3_600_000
-#: Upstream jobs of one job, and downstream jobs of one job.
+#: Maximum number of upstream jobs (AFTER_MAX) and of downstream jobs (FOLLOWERS_MAX) that one job can have.
 AFTER_MAX = 64
 FOLLOWERS_MAX = 1_000
 #: Ended flows that are kept: their maximum number per job, and their maximum size over all jobs. Each job gets an equal
@@ -125,8 +125,8 @@ RESULTS_PER_FLOW_BYTES_MAX = 256 << 10
 #: Channels for alerts, and the length of a channel's address, URL or command.
 CHANNELS_MAX = 100
 CHANNEL_TARGET_LENGTH_MAX = 2_000
-#: Notices that wait for one channel, and how long a notice waits while the channel fails. Beyond these limits, notices
-#: are dropped and counted.
+#: How many notices can wait for one channel, and how long a notice can wait while the channel fails. Beyond these
+#: limits, notices are dropped, and counted in `Channel.dropped`.
 NOTICES_MAX = 2_000
 NOTICE_AGE_MS_MAX = 86_400_000
 #: Number of silences that can exist at the same time.
@@ -135,8 +135,8 @@ SILENCES_MAX = 100
 PROBLEM_REPORTS_MAX = 100
 #: Longest duration of a job's pause. A pause without a duration lasts until a user resumes the job.
 PAUSE_MS_MAX = 366 * 86_400_000
-#: If the first job of a flow gets no run for a slot, the ledgers of the later jobs record this too. One command writes
-#: at most this many of these entries.
+#: If the first job of a flow gets no run for a slot, each later job of the flow gets a ledger entry that says so. One
+#: command writes at most this many of these entries.
 STEPS_TOLD_MAX = 1_000
 
 ENV_ENTRIES_MAX = 256
@@ -158,36 +158,36 @@ PAYLOAD_ROW_BYTES = 512
 PAYLOAD_UPLOAD_MS_MAX = 60_000
 #: Length of the name of a webhook event, of its id, and of the media type of the body.
 EVENT_TEXT_LENGTH_MAX = 128
-#: Some fields of a webhook call do not become params. The names of at most this many of them are kept.
+#: Maximum number of names in `Payload.left_out`, which lists the fields of a webhook call that did not become params.
 LEFT_OUT_NAMED_MAX = 64
 #: Removed members that are remembered, so that they learn of their removal when they come back.
 REMOVED_KEPT = 256
-#: Former members whose names are remembered, for the history and for jobs that name them.
+#: How many names of former members are kept. The history and job definitions can still refer to these members.
 FORMER_NAMES_KEPT = 1_000
-#: A restored snapshot or a recovery begins a new generation of the cluster. The low bits of an index count the commands
-#: of a generation, and the bits above them count the generations. With this many low bits, a generation has room for
-#: 10^12 commands, and JavaScript can represent every index exactly.
+#: A restored snapshot or a recovery begins a new generation of the cluster. The low GENERATION_SHIFT bits of a log
+#: index count the commands of a generation, which allows 10^12 commands. The higher bits count the generations.
+#: GENERATION_MAX keeps every index below 2^53, so that JavaScript can represent it exactly.
 GENERATION_SHIFT = 40
 GENERATION_MAX = (1 << 53 >> GENERATION_SHIFT) - 1
-#: Results of proposals that are kept for each member's session, because the member may send a proposal again.
+#: How many results of proposals are kept per member session. A proposal that is sent again gets its stored result.
 RESULTS_PER_SESSION_MAX = 8_192
 #: A snapshot that is being restored: size of a part, total size, and number of parts. Every member holds all parts in
-#: memory, beside the state that is decoded from them.
+#: memory, in addition to the state that is decoded from them.
 RESTORE_PART_BYTES_MAX = 128 * 1024
 RESTORE_BYTES_MAX = 1 << 30
 RESTORE_PARTS_MAX = 65_536
-#: Largest deviation of a member's wall clock from the median of all members. Beyond it, the member does not
-#: lead, and starts nothing in its slices.
+#: Largest deviation of a member's wall clock from the median of all members. A member whose clock is further off does
+#: not act as leader, and starts no attempts in its slices.
 CLOCK_BOUND_MS = 1_000
-#: Guard band: nothing runs in this last part of a slice. It covers the greatest difference between two clocks, which is
-#: 2 * CLOCK_BOUND_MS, and the time that a process takes to die.
+#: Length of the guard band: the last part of a slice, in which nothing runs. The band covers the greatest difference
+#: between two clocks (2 * CLOCK_BOUND_MS) plus the time that a killed process takes to exit.
 SLICE_GUARD_MS = 2_500
 #: No attempt is started if less time than this is left before the guard band.
 SLICE_ROOM_MS_MIN = 200
 SLICE_MS_MIN = 2 * SLICE_GUARD_MS
 SLICE_MS_MAX = 366 * 24 * 3_600_000
-#: A new assignment of slices to nodes begins at least this long after its command, at the end of a slice. By then,
-#: every connected node knows the assignment.
+#: A new assignment of slices to nodes takes effect at the end of a slice, at least this long after the command that
+#: made it. By then, every connected node knows the assignment.
 SLICE_HANDOVER_MS = 10_000
 #: Assignments of slices that are kept per job, including the current one. The oldest are dropped first.
 SLICE_SHARES_KEPT = 16
@@ -214,18 +214,18 @@ KEYS_MAX = 1_000_000
 #: list the keys again.
 CHANGES_KEPT = 20_000
 CHANGES_KEPT_BYTES = 32 << 20
-#: Bytes that are counted for each change in addition to those of its key and value.
+#: Each change counts towards CHANGES_KEPT_BYTES with the size of its key and value plus this many bytes.
 CHANGE_BYTES_MIN = 100
-#: Events that each member keeps. A reader that is further behind misses some.
+#: How many of the newest events each member keeps. A reader that falls further behind misses events.
 EVENTS_KEPT = 10_000
-#: Jobs with statistics of their own. All others are counted together.
+#: How many jobs get metrics counters of their own. All further jobs share one set of counters.
 COUNTED_JOBS_MAX = 100
 #: Largest integer that a key can be incremented to: the largest 64-bit integer.
 NUMBER_MAX = (1 << 63) - 1
-#: Results kept for requests with an idempotency key, over all clients. A retry after more requests than this cannot be
-#: recognized.
+#: How many results of requests with an idempotency key are kept, for all clients together. Once its result has been
+#: dropped, a request that is sent again cannot be recognized as a duplicate.
 ANSWERS_KEPT = 32_768
-#: Leases of locks, deliveries, keys and clients together.
+#: Maximum total number of leases: those of locks, deliveries, keys and client sessions.
 LEASES_MAX = 500_000
 LEASE_MS_MIN = 100
 LEASE_MS_MAX = 366 * 24 * 3_600_000
@@ -241,16 +241,16 @@ CHECK_INTERVAL_MS_MIN = 200
 CHECK_INTERVAL_MS_MAX = 3_600_000
 #: Largest `rise` and `fall` of a check.
 CHECK_STREAK_MAX = 100
-#: Jobs that wait for the same key, event or queue. One command can start all of them.
+#: Maximum number of jobs whose triggers watch the same key, event or queue. A single command may start all of them.
 LISTENERS_MAX = 256
 CONDITION_LENGTH_MAX = 1_024
 CONDITION_DEPTH_MAX = 32
-#: Largest value of a key that a condition reads. A condition that needs a larger value does not hold.
+#: Largest value of a key that a condition reads. A condition that reads a larger value is false.
 CONDITION_VALUE_BYTES_MAX = 4_096
 #: Results of health checks in one ReportHealth command. A member with more results sends several commands.
 HEALTH_REPORTS_MAX = 64
 HEALTH_DETAIL_LENGTH_MAX = 200
-#: Queues. At this limit, only queues for dead letters are still created.
+#: Maximum number of queues. Dead-letter queues can still be created beyond this limit.
 QUEUES_MAX = 10_000
 #: Items in all queues together, and the bytes of their payloads.
 ITEMS_MAX = 1_000_000
@@ -267,40 +267,40 @@ ATTEMPTS_PER_ITEM_MAX = 1_000
 #: Items of one delivery, and bytes of their payloads together.
 RECEIVED_MAX = 256
 RECEIVED_BYTES_MAX = 1 << 20
-#: The unique keys of removed items are kept to recognize a repeated put. A queue keeps at most DONE_KEYS_KEPT_PER_QUEUE
-#: keys, and at most DONE_KEYS_KEPT divided by the number of queues.
+#: A queue remembers the unique keys of removed items, so that it can ignore a duplicate that is put later. It keeps
+#: min(DONE_KEYS_KEPT_PER_QUEUE, DONE_KEYS_KEPT / number of queues) of these keys.
 DONE_KEYS_KEPT_PER_QUEUE = 10_000
 DONE_KEYS_KEPT = 1_000_000
-#: Largest payload in an environment variable. Linux accepts at most 128 KiB.
+#: Largest payload of a queue item that is passed in an environment variable. Linux accepts at most 128 KiB.
 ITEM_VARIABLE_BYTES_MAX = 100 * 1024
 #: One planning turn starts runs for at most this many queue items: for one job, and for all jobs together.
 TAKEN_PER_JOB_MAX = 32
 TAKEN_PER_PLAN_MAX = 256
-#: Items of a queue that are examined to find the oldest one that is not delayed.
+#: The search for a queue's oldest item that is not delayed examines at most this many items.
 OLDEST_SEARCHED_MAX = 100
-#: Dead letters that one command replays.
+#: Maximum number of dead letters that one ReplayItems command moves back to their queue.
 REPLAYED_MAX = 1_000
-#: The failures of a member are forgotten when it has had no new one for this time.
+#: The failures of a member are forgotten after this long without another failure.
 FLAP_FORGOTTEN_MS = 3_600_000
 #: A standby job returns to a member after the member has been healthy for a while. Each recent failure after the first
-#: doubles the required time, but it is doubled at most this many times.
+#: doubles the required time. This is the maximum number of doublings.
 FLAP_DOUBLINGS_MAX = 5
-#: Doubling never makes the required time longer than this. If the job's `failback_after` is longer, it applies without
-#: doubling.
+#: Upper limit of the doubled time for which a member must be healthy before a standby job returns to it. A
+#: `failback_after` above this limit is used unchanged.
 FAILBACK_HOLD_MS_MAX = 3_600_000
-#: Locks in use, waiters of one lock, and waiters of all locks.
+#: Maximum numbers of locks in use, of waiters for one lock, and of waiters for all locks together.
 LOCKS_MAX = 100_000
 LOCK_WAITERS_MAX = 4_096
 LOCK_WAITING_MAX = 200_000
 #: Permits of a semaphore.
 PERMITS_MAX = 10_000
-#: Default lock delay: how long a lost grant blocks the lock. Requests that its holder sent before the loss may still be
-#: on their way, and the delay gives them time to arrive.
+#: Default lock delay: how long a lost grant blocks the lock. The old holder may still have requests to the protected
+#: resource in flight. The delay lets them arrive before the next holder starts.
 LOCK_DELAY_MS = 500
 #: Longest lock delay that a client can choose.
 LOCK_DELAY_MS_MAX = 3_600_000
-#: Maximum number of waits that the search for a deadlock examines. Beyond it, the search gives up, and may miss a
-#: deadlock. The requests in that deadlock end when their timeouts are over.
+#: Deadlock detection gives up after it has examined this many waits, so it may miss a deadlock. The requests in such a
+#: deadlock wait until they time out.
 DEADLOCK_WAITS_MAX = 20_000
 #: The message about a deadlock names at most this many owners.
 DEADLOCK_NAMED_MAX = 8

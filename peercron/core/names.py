@@ -10,10 +10,9 @@ from peercron.core.limits import NAME_LENGTH_MAX
 #: From this feature level on, names of jobs may have letters of any language.
 JOB_NAMES_LEVEL: Final = 3
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
-#: Letters beyond ASCII. This list is fixed, because Python versions differ in what they call a letter, and members may
-#: have different versions.
-#: The ranges leave out spaces, control characters, surrogates and private characters. They also leave out most
-#: invisible characters, punctuation and symbols.
+#: Letters beyond ASCII. This list is fixed, because Python versions disagree on which characters are letters, and
+#: members may run different versions. The ranges leave out spaces, control characters, surrogates and private
+#: characters. They also leave out most invisible characters, punctuation and symbols.
 LETTERS: Final = (
     "\u00aa\u00b5\u00ba\u00c0-\u00d6\u00d8-\u00f6\u00f8-\u034e\u0350-\u061b\u061d-\u115e\u1161-\u167f\u1681-\u180a"
     "\u1810-\u1fff\u2c00-\u2dff\u3005-\u3007\u3021-\u3163\u3165-\ud7ff\uf900-\ufdff\ufe70-\ufefc\uff10-\uff9f\uffa1-\uffdc"
@@ -22,8 +21,9 @@ _JOB_NAME = re.compile(f"[A-Za-z0-9_{LETTERS}][A-Za-z0-9._{LETTERS}-]*")
 
 
 def is_valid_name(name: str) -> bool:
-    """Return whether `name` is valid for a namespace, a queue, a lock or a member. It must fit into URLs and file
-    names.
+    """Return whether `name` is valid for a namespace, a queue, a lock or a member.
+
+    Valid names are safe to use in URLs and file names.
 
     >>> [is_valid_name("nightly-report"), is_valid_name(".hidden"), is_valid_name("")]
     [True, False, False]
@@ -52,7 +52,7 @@ def matches(pattern: str, key: str) -> bool:
 
 
 def _matches(pattern: str, text: str) -> bool:
-    """Match the whole text. A regular expression could be very slow for a pattern with many *."""
+    """Return whether the whole text matches. Uses no regex, which could be very slow for a pattern with many `*`."""
     first, *rest = pattern.split("*")
     if not rest:
         return text == pattern

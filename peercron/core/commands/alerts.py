@@ -22,7 +22,7 @@ class SetChannel:
 
 @dataclass(frozen=True, slots=True)
 class DeleteChannel:
-    """Delete a channel. Refused (conflict) if a job names the channel, or if the last RouteAlerts chose it."""
+    """Delete a channel. Refused (conflict) if a job uses it, or if `RouteAlerts` routes alerts to it."""
 
     name: str
 
@@ -36,7 +36,7 @@ class RouteAlerts:
 
 @dataclass(frozen=True, slots=True)
 class BeginMessage:
-    """Begin the next message to a channel. While an earlier message is still being sent, this changes nothing."""
+    """Mark the next message to a channel as being sent. Does nothing while an earlier message is being sent."""
 
     name: str
     #: Number of the last notice in the message. The message has all waiting notices up to this one.
@@ -75,7 +75,7 @@ class SilenceAlerts:
 
 @dataclass(frozen=True, slots=True)
 class RecordPing:
-    """Record that the URL `ping` of a job was requested after this run."""
+    """Record that the leader has requested the job's `ping` URL after this run."""
 
     job_uid: str
     run_id: str

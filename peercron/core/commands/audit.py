@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class RecordChange:
-    """Add an entry to the audit log for a change that no command has made, such as the removal of a member."""
+    """Add an audit log entry for a change that was made without a command, such as the removal of a member."""
 
     what: str
     name: str

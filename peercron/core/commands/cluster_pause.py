@@ -12,4 +12,4 @@ class PauseCluster:
 
 @dataclass(frozen=True, slots=True)
 class ResumeCluster:
-    """Resume the schedules. Jobs that were paused one by one stay paused."""
+    """Resume the schedules. Jobs that were paused individually stay paused."""

@@ -11,7 +11,7 @@ from peercron.core.model.incoming_payloads import Payload
 class StagePayload:
     """Upload a part of a long payload. The last part comes with `CallHook`. The result is the id of the upload."""
 
-    #: Id of the upload to continue. 0: begin an upload.
+    #: Id of the upload to continue. 0: begin a new upload.
     upload: int
     #: Number of the part, from 0. Uploading the newest part again changes nothing.
     part: int
@@ -24,9 +24,9 @@ class CallHook:
 
     key: str
     params: tuple[tuple[str, str], ...] = ()
-    #: The body of the call, or the last part of the body if the other parts were uploaded. None: there is no body.
+    #: The body of the call. If `StagePayload` has uploaded the first parts, only the last part. None: there is no body.
     payload: Payload | None = None
-    #: Id of the upload with the other parts. 0: no part was uploaded.
+    #: Id of the `StagePayload` upload that has the first parts of the body. 0: there was no upload.
     upload: int = 0
 
 

@@ -29,8 +29,8 @@ class ApplyJobs:
     prune_owner: str | None = None
     #: True: refuse (conflict) if the cluster has any job.
     only_if_empty: bool = False
-    #: Keys of jobs, each with True to pause the job, or with False to resume the job. Jobs that are not listed stay
-    #: as they are, because an operator may have paused them.
+    #: Pairs of (job key, paused): True pauses the job, and False resumes it. Other jobs stay paused or unpaused as they
+    #: are, so that a pause by an operator is not undone.
     paused: tuple[tuple[str, bool], ...] = ()
 
 
@@ -69,9 +69,9 @@ class PauseJob:
     """Pause the schedule of a job. Its slots are skipped, and the ledger names the pause as the reason."""
 
     key: str
-    #: Duration of the pause. 0: until somebody resumes the job.
+    #: Duration of the pause. 0: the pause lasts until a user resumes the job.
     for_ms: int = 0
-    #: A note for people: why the job is paused.
+    #: Why the job is paused, as free text.
     why: str = ""
     #: Who paused the job.
     by: str = ""
@@ -79,11 +79,11 @@ class PauseJob:
 
 @dataclass(frozen=True, slots=True)
 class ResumeJob:
-    """Resume the schedule of a job. Slots that became due in the pause do not run."""
+    """Resume the schedule of a job. Slots that became due during the pause do not run."""
 
     key: str
-    #: Resume the job only if its pause ends at this instant. The leader sets this when a pause is over. 0: end any
-    #: pause.
+    #: Resume the job only if its `pause_end_ms` has this value. The leader sets this field when it ends a timed pause.
+    #: 0: resume the job unconditionally.
     pause_end_ms: int = 0
 
 
@@ -112,13 +112,13 @@ class Fire:
     through_ms: int
     #: The next slot. -1: there is no further slot.
     next_ms: int
-    #: The time between two neighbouring slots, for the default misfire window. 0: not given.
+    #: The time between two consecutive slots, from which the default misfire window is computed. 0: not given.
     period_ms: int = 0
     #: Number of further due slots. They follow in other commands, because they do not fit into this one. The misfire
     #: policy treats the slots of all these commands as one list.
     later: int = 0
-    #: If more slots are due than the planner lists, the older ones are missing in `slots` and share one ledger entry.
-    #: This field has the last of the missing slots. 0: no slot is missing.
+    #: If too many slots are due, the planner omits the oldest ones from `slots`, and they share one ledger entry. This
+    #: field is the newest omitted slot. 0: no slot was omitted.
     unlisted_through_ms: int = 0
     #: Slots up to this instant came due while the cluster had no leader. If the misfire policy does not run them late,
     #: they are recorded as skipped, not as missed. 0: there was always a leader.

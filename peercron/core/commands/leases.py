@@ -9,10 +9,10 @@ from dataclasses import dataclass
 class OpenClient:
     """Open a client session. The result is the id of the session.
 
-    When the session ends, its locks and deliveries end too.
+    When the session ends, the client loses its locks and its deliveries of queue items.
     """
 
-    #: Name of the client, for people.
+    #: Human-readable name of the client.
     label: str
     ttl_ms: int
 
@@ -28,7 +28,7 @@ class CloseClient:
 class ExpireLease:
     """End a lease that was not renewed in time. The leader proposes this.
 
-    The object of the lease ends too: a client session, a lock grant, a delivery or a key.
+    This also ends the client session, lock grant, delivery or key to which the lease belongs.
     """
 
     lease: int

@@ -12,7 +12,7 @@ from peercron.core.quick_init import quick_init
 @quick_init
 @dataclass(frozen=True, slots=True)
 class AcquireLock:
-    """Acquire a lock, or wait in its queue. `lock_result` reads the result.
+    """Acquire a lock, or wait in its queue. Use `lock_result` to decode the result.
 
     A client may repeat the command with the same `claim.request`. The client then gets the existing grant, or keeps its
     place in the queue.
@@ -87,17 +87,17 @@ class ReleaseLock:
 
 @dataclass(frozen=True, slots=True)
 class ForsakeLock:
-    """Remove a waiter from the queue of a lock. The result is 0.
+    """Remove a waiter from the queue of a lock. The result is normally 0.
 
-    If the waiter has got the lock meanwhile, and `release` is False, it keeps the lock. The result is then the fencing
-    token.
+    If the waiter was granted the lock meanwhile and `release` is False, the waiter keeps the lock. The result is then
+    the fencing token of the grant.
     """
 
     namespace: str
     name: str
     waiter: int
-    #: Index of the AcquireLock command that the client gives up. If the client has repeated the AcquireLock since, this
-    #: ForsakeLock changes nothing.
+    #: Log index of the AcquireLock command to cancel. If the client has sent that AcquireLock again in the meantime,
+    #: this ForsakeLock changes nothing.
     served: int
-    #: Whether to release the lock if the waiter has got it meanwhile.
+    #: Whether to release the lock if the waiter was granted it meanwhile.
     release: bool = False

@@ -49,5 +49,5 @@ class DrainMember:
     """Give a member no new work. Its running attempts continue."""
 
     member: str  # the `Seat.id` of the member
-    #: False: the member gets work again.
+    #: False: undrain the member, so that it gets work again.
     drained: bool = True

@@ -31,8 +31,8 @@ class DeleteQueue:
 class PutItem:
     """Put an item into a queue, and create the queue if necessary. The result is the item's id.
 
-    If the queue has, or recently had, an item with the same `key`, the result is the id of that item, and no item is
-    put.
+    `key` prevents duplicates. If the queue has, or recently had, an item with the same `key`, nothing is added, and the
+    result is the id of that item.
     """
 
     namespace: str
@@ -53,11 +53,11 @@ class ReceiveItems:
     namespace: str
     name: str
     most: int = 1
-    #: Visibility timeout: how long the items are hidden from other receivers. 0: as the settings of the queue say.
+    #: Visibility timeout: how long the items are hidden from other receivers. 0: use the queue's default.
     visibility_ms: int = 0
-    #: Name of the receiver, for people.
+    #: Human-readable name of the receiver.
     owner: str = ""
-    #: Id of the client session whose end also ends the delivery. 0: none.
+    #: Id of a client session. When that session ends, the delivery ends too. 0: no session.
     client: int = 0
 
 
@@ -75,7 +75,7 @@ class AckItems:
 
 @dataclass(frozen=True, slots=True)
 class NackItems:
-    """Return items of a delivery to the queue. Items that have no attempt left become dead letters instead.
+    """Return items of a delivery to the queue. Items that have reached `max_attempts` become dead letters instead.
 
     The result is the number of items that the delivery still has.
     """
@@ -85,13 +85,13 @@ class NackItems:
     items: tuple[int, ...] = ()
     delay_ms: int = 0
     reason: str = ""
-    #: True: no receiver got the items, so the delivery does not count as an attempt.
+    #: True: the items never reached the receiver, so this delivery does not count towards `max_attempts`.
     unseen: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class ExtendDelivery:
-    """Change the visibility timeout of a delivery, and start the timeout again."""
+    """Change the visibility timeout of a delivery, and restart the timeout."""
 
     token: int
     visibility_ms: int
@@ -101,7 +101,7 @@ class ExtendDelivery:
 class TakeItem:
     """Start a run for the next item of a job's queue. If the item belongs to a run already, continue that run.
 
-    The planner proposes this when a node of the job has room.
+    The planner proposes this when one of the job's nodes has capacity for another item.
     """
 
     job_uid: str
@@ -117,9 +117,7 @@ class PurgeQueue:
 
 @dataclass(frozen=True, slots=True)
 class ReplayItems:
-    """Move dead letters back to the queue from which they came, the oldest first. The result is the number of moved
-    items.
-    """
+    """Move dead letters back to their original queue, oldest first. The result is the number of moved items."""
 
     #: Namespace and name of the queue to which the items return.
     namespace: str

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 class SetPool:
     """Create or resize a pool. At most `size` attempts of its jobs run at the same time.
 
-    If more attempts are running when the pool shrinks, they continue.
+    Shrinking a pool does not stop attempts that are already running.
     """
 
     name: str

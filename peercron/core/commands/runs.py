@@ -7,22 +7,23 @@ from typing import Final
 
 from peercron.core.model.runs import AttemptState
 
-#: `AttemptFinished.started_ms` of an attempt that its node has certainly not started.
+#: Value of `AttemptFinished.started_ms` if the node knows for certain that it never started the attempt.
 NEVER_STARTED: Final = -1
 
 
 @dataclass(frozen=True, slots=True)
 class RunJob:
-    """Run a job now. The overlap policy applies as for a slot of the schedule."""
+    """Run a job now. The job's overlap policy applies, just as it does to a scheduled run."""
 
     key: str
     #: Parameters, each as (name, value).
     params: tuple[tuple[str, str], ...] = ()
-    #: Id of the ended run to repeat, or of the ledger entry of a slot that got no run. Empty: repeat nothing. The new
-    #: run gets the same slot. If `params` is empty, it also gets the same parameters, as far as they are still known.
+    #: To repeat an ended run, or a slot that got no run: the run id in its ledger entry. Otherwise empty. The new run
+    #: gets the slot of the old one. If `params` is empty, the new run also gets the old parameters, provided that they
+    #: are still stored.
     again: str = ""
-    #: False: this run triggers the jobs that run after this job, as usual. So if it repeats a step of a flow, the later
-    #: steps run again too. True: this run triggers no jobs.
+    #: True: this run does not trigger the downstream jobs. False: it triggers them as usual, so repeating a step of a
+    #: flow also repeats the later steps.
     alone: bool = False
 
 
@@ -31,11 +32,12 @@ class Backfill:
     """Create runs for past slots of a job."""
 
     key: str
-    #: One node computes the slots for all members, because the time zone data of the members may differ.
+    #: The slots to run. The proposing node computes them, because members with different time zone data could compute
+    #: different slots.
     slots: tuple[int, ...]
     #: True: also run slots that have already succeeded.
     force: bool = False
-    #: Maximum number of flows that run at the same time. No effect if these runs begin no flows.
+    #: If each new run begins a flow: how many of these flows may run at the same time. Otherwise ignored.
     at_once: int = 1
 
 
@@ -89,7 +91,7 @@ class AttemptReady:
 
 @dataclass(frozen=True, slots=True)
 class Contend:
-    """Add a member to the contenders for a run (mode contend). They get their turns in the order of the log."""
+    """Add a member to the contenders for a run (mode contend). Contenders take turns in log order."""
 
     run_id: str
     member: str  # the `MemberInfo.id` of the member
@@ -100,7 +102,8 @@ class Contend:
 class AttemptFinished:
     """Report the outcome of an attempt.
 
-    If the attempt was recorded as lost before, the report is refused, but it leaves a note on the attempt.
+    If the attempt was already recorded as lost, the command is refused. The late result is still kept in
+    `Attempt.note`.
     """
 
     run_id: str
@@ -110,8 +113,8 @@ class AttemptFinished:
     exit_code: int | None = None
     reason: str = ""
     output_tail: str = ""
-    #: When the attempt started, if this was not reported before. 0: the start was reported before, or is unknown.
-    #: NEVER_STARTED: the node has certainly not started the process, whatever was reported before.
+    #: When the attempt started. 0: `AttemptStarted` has already reported the start, or the time is unknown.
+    #: NEVER_STARTED: the node knows that it never started the process; this overrides an earlier report of a start.
     started_ms: int = 0
     #: The result that the attempt left for later steps of the flow: a JSON object. Empty: none.
     result: str = ""

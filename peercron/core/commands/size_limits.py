@@ -3,8 +3,9 @@
 Without this check, a huge command would go through the log to every member, only to be refused there. `apply` has more
 detailed rules, and its decision is final.
 
-Three kinds of values are checked elsewhere. `core.validation` checks jobs in full before they are proposed. The HTTP
-server refuses long URLs, and so long values in their paths. Members shorten the texts in their own reports.
+Three kinds of values need no check here. Job definitions are checked by `core.validation` before they are proposed.
+Values in URL paths are limited by the HTTP server, which refuses long URLs. Texts in the reports of members are
+truncated by the members themselves.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ class Bound(NamedTuple):
 
 
 class Oversize(NamedTuple):
-    """A field that is too large: the error code, and a sentence that begins with the field."""
+    """A field that is too large: the error code, and a message that begins with the name of the field."""
 
     code: str
     detail: str
@@ -115,7 +116,7 @@ _CHECKS: Final = {
 
 
 def oversize(command: Command) -> Oversize | None:
-    """Return the command's first field that is too large. None: all fields are small enough.
+    """Return the error for the command's first field that is too large, or None if all fields fit.
 
     >>> oversize(OpenClient("x" * 200, 30_000)).detail
     'label: must have at most 128 characters, not 200'

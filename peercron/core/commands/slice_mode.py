@@ -11,8 +11,8 @@ from peercron.core.model.slice_mode import SliceEntry
 class RecordSlices:
     """Record the outcomes of slots that a node owns. A repeated report changes nothing.
 
-    Each member reports its own slots. A slot can also belong to a node that has left the cluster or has not joined yet.
-    The leader reports these slots.
+    Each member reports its own slots. The leader reports the slots of nodes that have left the cluster or have not
+    joined yet.
     """
 
     #: Name of the node that owns the slots.
@@ -26,7 +26,7 @@ class RecordSlices:
 
 @dataclass(frozen=True, slots=True)
 class ArrangeSlices:
-    """Assign the slices of jobs to nodes again, after the members have changed."""
+    """Reassign the slices of jobs to nodes after the cluster's membership has changed."""
 
-    #: Refuse (stale_plan) if this is not the state's `roster_revision`.
+    #: The command is refused (stale_plan) if this differs from `ClusterState.roster_revision`.
     roster_revision: int

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 class BeginRestore:
     """Begin to restore a snapshot, or continue the restore that has the same id, parts and size.
 
-    If another restore is under way, this abandons it.
+    If a different restore is under way, that restore is abandoned.
     """
 
     restore_id: str
@@ -17,7 +17,7 @@ class BeginRestore:
     parts: int
     #: Size of the snapshot, in bytes.
     size: int
-    #: False: refuse (conflict) if the snapshot would replace any data.
+    #: True: allow the snapshot to replace existing data. False: the command is refused (conflict) in that case.
     force: bool = False
     #: The feature level that the snapshot is written in.
     level: int = 1

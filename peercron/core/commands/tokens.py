@@ -9,10 +9,10 @@ from peercron.core.model.tokens import Scope
 
 @dataclass(frozen=True, slots=True)
 class CreateToken:
-    """Create an access token. The first token ends free access to the nodes.
+    """Create an access token. Once a token exists, clients need one to access the nodes.
 
-    Refused (conflict) if a valid token has the same name, or if any token has the same digest. Refused (invalid) if no
-    valid token would have scope admin, because then nobody could create the next token.
+    Refused (conflict) if a valid token has the same name, or if any token has the same digest. Refused (invalid) if
+    neither the new token nor any valid token has scope admin, which is needed to create further tokens.
     """
 
     name: str
@@ -27,9 +27,10 @@ class CreateToken:
 class RevokeToken:
     """Revoke an access token.
 
-    Refused (conflict) for an admin token if there are other tokens, but none of them is a valid admin token.
+    Revoking an admin token is refused (conflict) if other tokens would remain, but no valid admin token.
     """
 
     name: str
-    #: Must be True to revoke the only token. Without tokens, every client that can reach a node may do everything.
+    #: Must be True to revoke the last remaining token. Without tokens, every client that can reach a node may do
+    #: everything.
     open: bool = False

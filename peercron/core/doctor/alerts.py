@@ -14,7 +14,7 @@ from peercron.core.queries.runs import find_run
 from peercron.core.reasons import words
 from peercron.units import counted, span
 
-#: Names of the checks for some problems of jobs. `doctor.jobs` and `doctor.flows` find the other problems of jobs.
+#: Kind of job problem -> its `Finding.check`. `doctor.jobs` and `doctor.flows` report the other kinds of job problems.
 _CHECKS: Final = {
     ProblemKind.FLOW: "flow_failed",
     ProblemKind.LATE: "run_late",
@@ -23,7 +23,7 @@ _CHECKS: Final = {
 }
 
 
-#: Names of the checks for problems of a node's host, which only the node itself can find.
+#: Kind of host problem -> its `Finding.check`. Only the node on that host can detect such a problem.
 _CHECKS_OF_HOSTS: Final = {
     ProblemKind.CLOCK: "clock_off",
     ProblemKind.DISK: "disk_full",
@@ -34,7 +34,7 @@ _CHECKS_OF_HOSTS: Final = {
 def of_problems(state: ClusterState, here: str, now_ms: int) -> Iterator[Finding]:
     """Yield findings on open problems of jobs and of other nodes' hosts.
 
-    `here`: the name of this node, whose own host is checked elsewhere.
+    `here` is the name of this node. Problems of its own host are left out, because they are checked elsewhere.
     """
     for problem in tuple(state.problems.values()):
         job = state.jobs.get(state.job_uids.get(problem.subject, ""))
@@ -58,7 +58,7 @@ def _advice(state: ClusterState, job: Job, problem: Problem) -> str:
 
 
 def of_channels(state: ClusterState, now_ms: int) -> Iterator[Finding]:
-    """Yield a finding for each channel whose last message was not sent."""
+    """Yield a finding for each channel whose last message could not be sent."""
     for name, channel in tuple(state.channels.items()):
         advice = f"peercron channel test {name} sends a test message and shows the answer"
         if channel.failing_since_ms:
@@ -71,7 +71,7 @@ def of_channels(state: ClusterState, now_ms: int) -> Iterator[Finding]:
 def of_missing_channels(state: ClusterState) -> Iterator[Finding | None]:
     """Yield a finding for each channel that jobs use although it does not exist.
 
-    While this function searches the jobs, it yields None after each job, so that the caller can pause there.
+    Also yields None once per job, so that the caller can let other work run during a long search.
     """
     jobs: dict[str, list[str]] = {}
     for job in tuple(state.jobs.values()):

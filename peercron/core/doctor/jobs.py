@@ -30,17 +30,17 @@ PAUSED_LONG_MS: Final = 7 * 24 * 3_600_000
 #: In a cluster with members of release 0.2.0, a job is reported after this many failures in a row. In other clusters,
 #: one failure is enough.
 FAILURES_IN_ROW: Final = 3
-#: In a cluster with members of release 0.2.0, a missed slot is reported for this long.
+#: How long a missed slot is reported in a cluster that still has members of release 0.2.0.
 LATELY_MS: Final = 3_600_000
-#: Time after which a waiting run is reported. If it waits because nodes are full, it is reported at once as a note, and
-#: after this time as a warning.
+#: A waiting run is reported after this time. The exception is a run that waits because nodes are full: it is reported
+#: at once as a note, which becomes a warning after this time.
 WAITS_LONG_MS: Final = 600_000
-#: A job is reported when this many consecutive slots were not started. Fewer are normal until its health checks have
-#: their first results.
+#: A job is reported when this many consecutive slots were not started. A few unstarted slots are normal while the job's
+#: health checks have no results yet.
 UNSTARTED_IN_ROW: Final = 3
 #: How many of a job's newest ledger entries are examined.
 ENTRIES_EXAMINED: Final = 50
-#: Outcomes of failed runs, each with the words that follow "the last run".
+#: Outcome of a failed run -> the words that complete the message "the last run ...".
 FAILURES: Final = {RunState.FAILED: "failed", RunState.TIMED_OUT: "timed out", RunState.LOST: "was lost"}
 
 
@@ -63,10 +63,10 @@ def of_job(state: ClusterState, job: Job, now_ms: int) -> Iterator[Finding]:
 
 
 def of_waiting(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
-    """Yield a finding for each run that was due long ago and has no node. Also yield None before each examined run, so
-    that the caller can pause there.
+    """Yield a finding for each run that has waited WAITS_LONG_MS or longer for a node.
 
-    `of_full_nodes` reports the runs that wait for full nodes.
+    Runs that wait because nodes are full are left to `of_full_nodes`. Also yields None once per run, so that the caller
+    can let other work run during a long search.
     """
     for run_id in tuple(state.unplaced):
         yield None
@@ -84,8 +84,9 @@ def of_waiting(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
 
 
 def of_full_nodes(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
-    """Yield a finding for each group of nodes that are full while runs wait for them. Also yield None after each
-    examined run, so that the caller can pause there.
+    """Yield a finding for each group of nodes that are full while runs wait for them.
+
+    Also yields None once per run, so that the caller can let other work run during a long search.
     """
     waiting = []
     for run_id in tuple(state.unplaced):
@@ -118,9 +119,10 @@ def _unstarted(state: ClusterState, job: Job, now_ms: int) -> Iterator[Finding]:
 
 
 def _count_skipped_slots(state: ClusterState, job: Job, since_ms: int) -> int:
-    """Return how many of the job's newest slots were skipped after `since_ms`, or cancelled before their first attempt.
+    """Return how many of the job's newest slots in a row were not started.
 
-    The count goes back from the newest slot. It ends at the first other slot, or after ENTRIES_EXAMINED slots.
+    A slot counts if it was skipped after `since_ms`, or cancelled before its first attempt. The result is at most
+    ENTRIES_EXAMINED.
     """
     count = 0
     for packed in islice(reversed(state.ledger.get(job.uid, ())), ENTRIES_EXAMINED):
@@ -133,9 +135,9 @@ def _count_skipped_slots(state: ClusterState, job: Job, since_ms: int) -> int:
 
 
 def _ineligible_nodes(state: ClusterState, definition: Definition) -> list[str]:
-    """If no node can run the job, return the reason for each candidate (see `is_candidate`), online or not.
+    """Return why each candidate (see `is_candidate`) cannot run the job. Offline candidates are included.
 
-    Empty: at least one node can run the job, or there is no candidate.
+    The list is empty if at least one node can run the job, or if there is no candidate.
     """
     reasons: dict[str, str] = {}
     for member in state.members.values():
@@ -220,7 +222,7 @@ def _problem(state: ClusterState, kind: ProblemKind, job: Job) -> Problem | None
 
 
 def _after_misses(job: Job, from_ms: int, to_ms: int) -> str:
-    """Return what to do about the job's missed slots."""
+    """Return the advice for the user about the job's missed slots."""
     name = short_name(job.key)
     if is_leaderless(job.definition):
         future = f"to see which nodes run the next slots: peercron job next {name}"
@@ -235,7 +237,7 @@ def _after_misses(job: Job, from_ms: int, to_ms: int) -> str:
 def _newest(state: ClusterState, job: Job) -> list[LedgerEntry]:
     """Return the job's ledger entries from the newest back to the last run that did not fail.
 
-    These are at most ENTRIES_EXAMINED entries.
+    The list has at most ENTRIES_EXAMINED entries.
     """
     newest = []
     for packed in islice(reversed(state.ledger.get(job.uid, ())), ENTRIES_EXAMINED):

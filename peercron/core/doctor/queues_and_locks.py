@@ -14,9 +14,9 @@ from peercron.units import counted, span
 
 #: A queue is reported if one of its items has waited this long for a consumer.
 ITEM_OLD_MS: Final = 3_600_000
-#: Time after which a held lock is reported if requests wait for it.
+#: A lock is reported if it has been held this long and other requests wait for it.
 HELD_WHILE_WAITED_MS: Final = 3_600_000
-#: Time after which a held lock is reported even if no request waits for it.
+#: A lock that has been held this long is reported even if no request waits for it.
 HELD_LONG_MS: Final = 24 * 3_600_000
 #: A lock with this many waiters is reported.
 WAITERS_MANY: Final = 100

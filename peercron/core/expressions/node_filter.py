@@ -7,7 +7,7 @@
     word       = "name" | "dc" | "tag." name
     text       = in single or double quotes, without escapes
 
-A tag that a node does not have is empty text.
+If a node lacks a tag, the tag's value is the empty string.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class _Token(NamedTuple):
 
 
 def filter_problem(expression: str) -> str:
-    """Return the first problem of the expression as a reason code. Empty: the expression is valid.
+    """Return the first problem of the expression as a reason code, or "" if the expression is valid.
 
     >>> from peercron.core.reasons import words
     >>> words(filter_problem('dc == "fra" and tag.disk'))
@@ -106,7 +106,7 @@ class _Parser:
         return False
 
     def _expected(self, what: str) -> WhereError:
-        """Return the error that says: `what` was expected here, but something else was found."""
+        """Return a syntax error that says that `what` was expected at the current token."""
         found = self._next
         if found.kind == "end":
             return WhereError(coded("where_ends", found.column, what))

@@ -24,7 +24,7 @@ from typing import Any, Final, NoReturn
 from peercron.core.limits import CONDITION_DEPTH_MAX, CONDITION_VALUE_BYTES_MAX
 from peercron.core.reasons import ReasonError, coded
 
-#: Reads a key: (namespace, key) -> its value, or None if there is none.
+#: A function that takes (namespace, key), and returns the key's value, or None if the key does not exist.
 ReadKey = Callable[[str, str], bytes | None]
 
 _TOKEN: Final = re.compile(
@@ -70,7 +70,7 @@ class Literal:
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """Reads a key: state("namespace/key"). With `only_exists`, asks whether the key exists: exists("namespace/key")."""
+    """The syntax tree node for state("namespace/key"), or for exists("namespace/key") if `only_exists` is True."""
 
     namespace: str
     key: str
@@ -161,7 +161,7 @@ class _Reader:
         raise ConditionError(coded("at_column", self.column, why))
 
     def _prefix(self) -> Node:
-        token = self.token  # the token of a text includes the quotes, so "not" in quotes is no operator
+        token = self.token  # a string token includes its quotes, so a quoted "not" does not match the operator
         if token in ("not", "-"):
             self._step()
             return Prefixed(token, self.expression(_NOT_BINDS if token == "not" else _SIGN_BINDS))
@@ -284,7 +284,7 @@ def _no_number(word: str) -> NoReturn:
 
 
 def _kind(value: Any) -> type:
-    """Return the type for comparisons: integers and fractions are one type, but true and 1 are not."""
+    """Return the value's type for comparisons. Integers count as float. Booleans do not, so true differs from 1."""
     return float if isinstance(value, int | float) and not isinstance(value, bool) else type(value)
 
 

@@ -17,7 +17,7 @@ class ProblemKind(StrEnum):
     FLOW = "flow"  # A step of a flow failed.
     NODE_LOST = "node_lost"
 
-    # Nodes look for the following problems regularly, and report them.
+    # Nodes check periodically for the following problems, and report them.
     FLOW_LATE = "flow_late"  # A flow has taken longer than `flow.within`.
     LATE = "late"  # A run has not started in the time that the job allows.
     LONG = "long"  # A run has not ended in the time that the job allows.
@@ -28,7 +28,7 @@ class ProblemKind(StrEnum):
     DISK = "disk"
     CERTIFICATE = "certificate"
 
-    # This problem is never in the state, because the state can change only while there is a leader.
+    # This problem is never stored in the replicated state, because the state can change only while there is a leader.
     NO_LEADER = "no_leader"
 
 
@@ -66,12 +66,13 @@ class Channel:
     """A way to reach people."""
 
     kind: ChannelKind
-    #: Mail addresses, a URL or a shell command. Empty: the URL is in `file`, or it is the standard one of PagerDuty.
+    #: Mail addresses, a URL or a shell command. Empty if the URL is read from `file`, or if the channel uses
+    #: PagerDuty's default URL.
     target: str = ""
     #: Path of a file with the secret part of the settings: the URL, or the key of a webhook or of PagerDuty. Each node
     #: reads its own copy of the file. Empty: there is no file.
     file: str = ""
-    #: Number of the newest notice that was sent, dropped or withdrawn. No number is used twice.
+    #: Sequence number of the newest notice that was sent, dropped or withdrawn. Sequence numbers are never reused.
     told: int = 0
     #: When the last message was sent. 0: no message was sent yet.
     sent_ms: int = 0
@@ -80,16 +81,16 @@ class Channel:
     error: str = ""
     #: Number of notices that were dropped, because there were too many or the channel failed for too long.
     dropped: int = 0
-    #: Number of the last notice in the message that is being sent. 0: no message is being sent. With this number, a new
-    #: leader can send the same message again.
+    #: Sequence number of the last notice in the message that is being sent. 0: no message is being sent. With this
+    #: number, a new leader can send the same message again.
     sending: int = 0
-    #: Time of day (HH:MM) of the daily digest, which says how the last day went. Empty: there is no daily digest.
+    #: Time of day (HH:MM) of the daily digest, a summary of the past day. Empty: there is no daily digest.
     digest: str = ""
-    #: When the last daily digest was due, or when `digest` or `timezone` was changed, if that was later.
+    #: The later of two times: when the last daily digest was due, and when `digest` or `timezone` was last changed.
     digest_ms: int = 0
     #: Quiet hours (HH:MM-HH:MM). Messages wait until the quiet hours are over. Empty: there are none.
     quiet: str = ""
-    #: Zone of `digest` and `quiet`. Empty: UTC.
+    #: Time zone of `digest` and `quiet`. Empty: UTC.
     timezone: str = ""
 
 
@@ -127,9 +128,9 @@ class Problem:
     #: Id of the last run, slot or flow that had the problem. Empty: the problem concerns something else.
     run_id: str = ""
     reason: str = ""
-    #: Names of the channels that have a notice of this problem, whether it was sent already or still waits.
+    #: Names of the channels for which a notice of this problem has been sent or is waiting to be sent.
     told: tuple[str, ...] = ()
-    #: Time of the last reminder, or else of the first notice. 0: there was no notice.
+    #: Time of the latest notice of this problem: the first notice or a reminder. 0: there was no notice yet.
     told_ms: int = 0
 
 

@@ -1,8 +1,9 @@
 """Dependencies: jobs that run after other jobs.
 
 Within a flow, `queries.next_flow_steps` decides whether a job runs. The rules here are for a job whose upstream jobs
-belong to different flows, or to no flow. It waits until each upstream job has an outcome, and then runs or is skipped.
-With require = any_succeeded, the job instead runs after each success of an upstream job, and ignores other outcomes.
+belong to different flows, or to no flow. Such a job waits until each upstream job has an outcome, and then runs or is
+skipped. With require = any_succeeded, the job instead runs after each success of an upstream job, and ignores other
+outcomes.
 
 A slot that got no run counts as an outcome only if it was skipped because of an upstream failure.
 """
@@ -16,7 +17,8 @@ from peercron.core.model.policies import Require
 from peercron.core.model.runs import RunState
 from peercron.core.reasons import coded
 
-#: Why a job is skipped if it was not needed. For example, it runs only after a failure, and no earlier job has failed.
+#: Reason code for a job that is skipped as unnecessary. Example: the job runs only after a failure, and all its
+#: upstream jobs have succeeded.
 NOT_NEEDED = coded("step_not_needed")
 #: A function that takes the key of a job, and returns the keys of the job's upstream jobs.
 After = Callable[[str], tuple[str, ...]]
@@ -33,7 +35,7 @@ class Heard:
 def cycle(keys: Iterable[str], after: After) -> tuple[str, ...]:
     """Return a cycle among the jobs in `keys` and their upstream jobs. Empty: there is no cycle.
 
-    The first job of the cycle comes again at the end.
+    The result begins and ends with the same job.
 
     >>> cycle(["a"], {"a": ("b",), "b": ("a",)}.__getitem__)
     ('a', 'b', 'a')
@@ -57,7 +59,7 @@ def cycle(keys: Iterable[str], after: After) -> tuple[str, ...]:
 
 
 def unmet_requirement(require: Require, heard: Mapping[str, Heard]) -> str:
-    """Return the reason why a job is skipped, now that all its upstream jobs have ended. Empty: the job runs."""
+    """Return why a job must be skipped, or "" if it may run. `heard` has the outcomes of all its upstream jobs."""
     if require is Require.ANY_FAILED and all(result.outcome is RunState.SUCCEEDED for result in heard.values()):
         return NOT_NEEDED
     if require is not Require.ALL_SUCCEEDED:

@@ -32,13 +32,13 @@ KINDS: Final[dict[str, tuple[str, ...]]] = {
     "calendar": ("set", "deleted"),
     "token": ("created", "revoked"),
     "cluster": ("paused", "resumed", "level_raised", "recovered", "restored"),
-    # Here `what` is the name of any change, such as "put_key". The names are not listed.
+    # In an audit event, `what` names the change, such as "put_key". The possible names are not listed here.
     AUDIT: (),
 }
-#: When a log has this many events more than EVENTS_KEPT, it drops the oldest SLACK events in one step.
+#: When a log reaches EVENTS_KEPT + SLACK events, it drops the oldest SLACK events in one step.
 SLACK: Final = 1_000
 
-#: Index of a command, and number of the event among the events of this command.
+#: Position of an event: (log index of the command that caused it, number of the event within that command).
 Position = tuple[int, int]
 #: `(index, END_OF_COMMAND)` is the position after all events of the command with this index.
 END_OF_COMMAND: Final = 1 << 62
@@ -76,8 +76,9 @@ class _Events:
             del self._events[:SLACK]
 
     def after(self, position: Position, most: int | None = None) -> list[Event] | None:
-        """Return the events after this position, at most `most`. None: the position is before `floor`, so events may be
-        missing.
+        """Return up to `most` events after this position.
+
+        Returns None if the position is before `floor`, because some of the requested events may have been dropped.
         """
         if position < self.floor:
             return None
@@ -85,15 +86,16 @@ class _Events:
         return self._events[first : None if most is None else first + most]
 
     def last(self, most: int) -> list[Event]:
-        """Return the newest events, at most `most`. The oldest of them comes first."""
+        """Return the newest `most` events in chronological order."""
         return self._events[-most:] if most else []
 
 
 class AuditLog:
     """The audit log: who changed what.
 
-    Programs change data often, for example when they write keys. These changes have a log of their own, so that they do
-    not push out the other changes. `apply.audit.DATA_CHANGES` lists the commands that change data.
+    Programs change data often, for example when they write keys. Such data changes are kept in a separate list, so that
+    they do not evict rarer changes, such as those of jobs or members. `apply.audit.DATA_CHANGES` lists the commands
+    that change data.
     """
 
     def __init__(self, index: int) -> None:
@@ -101,11 +103,11 @@ class AuditLog:
 
     @property
     def floor(self) -> Position:
-        """Return the position after which no change is missing, except perhaps changes of data, such as new keys."""
+        """Return the position after which the log is complete, except for data changes such as key writes."""
         return self._changes.floor
 
     def add(self, index: int, at_ms: int, what: str, name: str, by: str, *, is_data: bool) -> None:
-        """Append the change that a command has made. `index`, `by`: the log index and the sender of the command."""
+        """Append the change that a command has made. `index` is the command's log index, and `by` is its sender."""
         event = Event(index, 1, at_ms, AUDIT, what, name, (("by", by),))
         (self._data_changes if is_data else self._changes).append(event)
 

@@ -62,8 +62,10 @@ DURATION_MS: Final = (50, 250, 1_000, 5_000, 15_000, 60_000, 300_000, 900_000, 3
 
 
 class Statistics:
-    """Counters since the start of the member, and two values that would take long to find in the state: the paused jobs
-    and how many leases of each kind there are.
+    """Counters of what has happened since the member started.
+
+    The class also tracks the paused jobs and the number of leases of each kind, because finding them in the state would
+    be slow.
     """
 
     def __init__(self) -> None:
@@ -92,7 +94,7 @@ class Statistics:
         self.leases: Counter[str] = Counter()
 
     def recount(self, jobs: Iterable[Job], leases: Iterable[Lease]) -> None:
-        """Count the paused jobs and the leases again, after the whole state was replaced."""
+        """Recompute `paused` and `leases`. Call this after the whole state was replaced."""
         self.paused = {job.key: None for job in jobs if job.paused}
         self.leases = Counter(lease.kind.value for lease in leases)
 
@@ -157,8 +159,8 @@ def has_instant(run: Run) -> bool:
 def label_for(reason: str) -> str:
     """Return the metric label for the reason why a slot got no run.
 
-    If the reason consists of several reasons, the first one counts. In the format of release 0.2.0, a reason is a
-    sentence without a code. Then the label depends on the words that the sentence contains.
+    If several reasons are combined, the first one decides. A reason in the format of release 0.2.0 is a sentence
+    without a code. Its label is found by searching the sentence for known phrases.
 
     >>> from peercron.core.reasons import coded
     >>> label_for(coded("overlap", "a/1", "forbid", 1))

@@ -13,7 +13,7 @@ from typing import Final
 from peercron.core.model.params import Params
 from peercron.core.model.runs import RunState
 
-#: `Run.flow` of a run that a user started without its downstream jobs.
+#: Value of `Run.flow` for a run that a user started without its downstream jobs.
 ALONE: Final = "-"
 
 
@@ -45,12 +45,12 @@ class Flow:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """The newest run of a job in a flow, or why the job got no run there."""
+    """One job's step in a flow: the job's newest run in that flow, or the reason why it got no run."""
 
     run_id: str
-    #: Ids of the ended upstream runs to which the job has already reacted in this flow: it ran, or it was skipped.
+    #: Ids of the ended upstream runs that have already caused this job to run, or to be skipped, in this flow.
     after: tuple[str, ...] = ()
-    #: The outcome of the run. QUEUED: it has none yet, because the run waits or is running.
+    #: The outcome of the run. Until the run ends, the value is QUEUED, even while the run is running.
     state: RunState = RunState.QUEUED
     ended_ms: int = 0
     reason: str = ""
@@ -82,7 +82,7 @@ class End:
 
 @dataclass(slots=True)
 class FlowGraph:
-    """Cached results of `queries.jobs_of_flow`. They are dropped when the `after` of a job changes."""
+    """Cached results of `queries.jobs_of_flow`. The cache is cleared when a job's `after` setting changes."""
 
     #: Job key -> key of the first job in the flows to which the job belongs.
     first_jobs: dict[str, str] = field(default_factory=dict)

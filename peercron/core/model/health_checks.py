@@ -17,7 +17,7 @@ TRIGGER_CHECK: Final = "on:"
 class ProcessProbe:
     """Passes if a process is alive."""
 
-    #: Path of a file with the pid of the process. Empty: look for the `name`.
+    #: Path of a file with the pid of the process. Empty: find the process by `name` instead.
     pid_file: str = ""
     #: Name of the process, as for `pgrep -x`.
     name: str = ""
@@ -73,11 +73,11 @@ class Check:
     timeout_ms: int = CHECK_TIMEOUT_MS
     rise: int = CHECK_RISE
     fall: int = CHECK_FALL
-    #: Only for checks by peers: how many members must report a failure before the check fails. 0: the majority of the
-    #: members that have a result.
+    #: How many members must report a failure before the check fails. 0: a majority of the members that have reported a
+    #: result. Used only if `by_peers` is True.
     observers: int = 0
 
     @property
     def by_peers(self) -> bool:
-        """Return whether the other members check the node too."""
+        """Return whether all members probe the checked node, rather than only the node itself."""
         return isinstance(self.probe, EndpointProbe) and not self.probe.host

@@ -13,7 +13,7 @@ class CheckProgress:
 
     #: True: the check passes. None: there is no result yet.
     well: bool | None = None
-    #: How many results in a row have contradicted `well`.
+    #: Number of consecutive results that differ from `well`. When it reaches `rise` or `fall`, `well` flips.
     streak: int = 0
 
 

@@ -40,8 +40,8 @@ class HistoryRow:
     #: CPU time of all processes of the run, and the memory of its largest process. None: not measured.
     cpu_ms: int | None = None
     peak_bytes: int | None = None
-    #: Token of the attempt that explains the outcome. The name of the output file contains this token. 0: there was no
-    #: attempt.
+    #: Token of the attempt that explains the outcome (`Run.final_attempt`). The name of the output file contains this
+    #: token. 0: there was no attempt.
     token: int = 0
 
 

@@ -1,5 +1,6 @@
-"""Idempotency keys: a request with such a key is applied once. If it arrives again, at any node, it gets the first
-result.
+"""Idempotency keys: a request with such a key is applied only once.
+
+If the request arrives again, at any node, it gets the stored result of the first request.
 """
 
 from __future__ import annotations

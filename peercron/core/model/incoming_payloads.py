@@ -17,7 +17,7 @@ class Payload:
     content_type: str = ""
     #: Name of the event, such as "push". Empty: the sender has given no name.
     event: str = ""
-    #: The sender's id of the event, which is the same if the event is sent again. Empty: the sender has given no id.
+    #: The id that the sender gave the event. It stays the same when the event is redelivered. Empty: there is no id.
     event_id: str = ""
     #: Names of fields of the body that did not become params, for example because their values are too long.
     left_out: tuple[str, ...] = ()

@@ -14,7 +14,7 @@ class JobsPart:
     #: Number of the part, from 0.
     number: int
     definitions: tuple[Definition, ...]
-    #: Keys of jobs, each with True to pause the job, or with False to resume the job.
+    #: Pairs of (job key, paused): True pauses the job, and False resumes it.
     paused: tuple[tuple[str, bool], ...] = ()
 
 

@@ -1,4 +1,4 @@
-"""Jobs: their definitions, their pauses, and up to which slot each job is decided."""
+"""Jobs: their definitions, their pauses, and the cursors that mark which slots have been handled."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class Definition:
     #: Length of a slice in mode slice, 0 in other modes.
     slice_ms: int = 0
     on_absent: OnAbsent = OnAbsent.SKIP
-    #: Largest delay of a slot's start. Each slot has its own delay, which all members compute alike.
+    #: Largest delay of a slot's start. Each slot has its own delay, and all members compute the same value for it.
     jitter_ms: int = 0
     #: Checks that a node must pass to get the job.
     checks: tuple[Check, ...] = ()
@@ -75,20 +75,20 @@ class Definition:
     #: Key of the queue whose items the job processes. Empty: none. Each node processes at most `concurrency.per_node`
     #: items at a time. In mode queue, the slots of the job become items of this queue too.
     queue: str = ""
-    #: Expression that selects the nodes that may run the job; see `expressions.node_filter`. Empty: any node may.
+    #: Expression that selects the nodes that may run the job; see `expressions.node_filter`. Empty: all nodes.
     where: str = ""
     #: Mode contend: what the other nodes do after one node has succeeded.
     losers: Losers = Losers.WAIT
     #: Mode parallel: how many nodes run the job. 0: all.
     count: int = 0
-    #: Mode parallel: names of the nodes that run the job one after another. Empty: the nodes have no order.
+    #: Mode parallel: names of the nodes that run the job one after another. Empty: the nodes run it concurrently.
     order: tuple[str, ...] = ()
     #: Mode parallel: whether all nodes start the job at the same moment.
     sync: bool = False
     #: Mode parallel: how many nodes must succeed.
     quorum: Quorum = Quorum.ALL
 
-    #: Names of calendars. Slots run only on days that are in one of these calendars. Empty: on all days.
+    #: Names of calendars. Slots run only on days that are in one of these calendars. Empty: slots run on all days.
     include: tuple[str, ...] = ()
     #: Names of calendars. Slots never run on days that are in one of these calendars.
     exclude: tuple[str, ...] = ()
@@ -145,9 +145,9 @@ class Job:
         return self.definition.key
 
     def paused_until_ms(self, now_ms: int) -> int:
-        """Return the latest instant up to `now_ms` at which the job was paused. 0: `paused` is False.
+        """Return `now_ms`, or the end of the job's pause if that is earlier. Returns 0 if `paused` is False.
 
-        A pause ends at `pause_end_ms`, even if there is no leader to resume the job.
+        A pause ends at `pause_end_ms`, even if `paused` is still True because no leader has resumed the job yet.
         """
         return min(now_ms, self.pause_end_ms or now_ms) if self.paused else 0
 
@@ -166,5 +166,5 @@ class Cursor:
     #: this is the number of slots that the misfire policy has already decided. Otherwise it is 0. See
     #: `queries.misfire_and_overlap.Gap`.
     gap_walked: int = 0
-    #: How many of these slots the misfire policy has let run.
+    #: How many of the `gap_walked` slots the misfire policy has allowed to run.
     gap_fired: int = 0

@@ -30,7 +30,7 @@ class Key:
     revision: int
     #: Index of the command that created the key.
     created: int
-    #: Id of the lease whose end deletes the key. 0: none.
+    #: Id of the key's lease. The key is deleted when the lease ends. 0: the key has no lease.
     lease: int = 0
 
 
@@ -39,5 +39,5 @@ class KeyOrder:
     """The sorted names of a namespace's keys. Some of these keys may not exist any more."""
 
     names: list[str] = field(default_factory=list)
-    #: Index of a command. `names` lacks the keys that later commands created.
+    #: `names` includes the keys that were created up to this log index.
     through: int = -1

@@ -19,8 +19,8 @@ class LeaseKind(StrEnum):
 class Lease:
     """A lease. Its id is the index of the command that created the lease.
 
-    No field says when the lease ends. The leader measures `ttl_ms` on its monotonic clock from the last renewal. A new
-    leader measures from its election, so that no lease ends early.
+    The expiry time is not stored. The leader measures `ttl_ms` on its monotonic clock from the last renewal. A new
+    leader restarts this timer when it is elected, so that no lease ends early.
     """
 
     kind: LeaseKind
@@ -29,5 +29,5 @@ class Lease:
     #: is the label of the session.
     namespace: str
     name: str
-    #: Id of the client session whose end also ends this lease. 0: none.
+    #: Id of a client session. When that session ends, this lease ends too. 0: no session.
     client: int = 0

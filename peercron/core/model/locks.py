@@ -19,7 +19,7 @@ class LockKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Lock:
-    """A lock that is held, waited for, or still blocked after the loss of a grant. Other locks have no row."""
+    """A lock that is held, waited for, or still blocked after the loss of a grant. Unused locks are not stored."""
 
     kind: LockKind = LockKind.MUTEX
     permits: int = 1
@@ -30,7 +30,7 @@ class Lock:
 class Claim:
     """An owner's request for a lock. Each `Waiter` and each `Grant` contains its claim."""
 
-    #: Name of the owner, such as "host/process/thread". It is for people and for the search for deadlocks.
+    #: Name of the owner, such as "host/process/thread". It is shown to users, and used for deadlock detection.
     owner: str
     #: How long a grant is valid without a renewal. 0: as long as the owner's client session or attempt lasts.
     ttl_ms: int
@@ -39,7 +39,7 @@ class Claim:
     shared: bool = False
     #: How long the lock stays blocked after the grant is lost. A release frees the lock at once.
     delay_ms: int = 0
-    #: Id of the client session whose end releases the lock. 0: none.
+    #: Id of a client session. When that session ends, the lock is released. 0: no session.
     client: int = 0
     #: Id of the run that claims the lock. The lock is released when the run's attempt ends. Empty: no run claims it.
     run_id: str = ""
@@ -48,7 +48,7 @@ class Claim:
 
     @property
     def owner_or_run(self) -> str:
-        """Return the owner as the search for deadlocks sees it: all processes of a run count as one owner."""
+        """Return the owner's name for deadlock detection, in which all processes of a run count as one owner."""
         return f"run {self.run_id}" if self.run_id else self.owner
 
 
@@ -63,8 +63,8 @@ class Grant:
 
     claim: Claim
     granted_ms: int
-    #: Index of the last AcquireLock command for this claim. A client can repeat this command. Then a ForsakeLock for
-    #: the earlier AcquireLock has no effect. Not used for the lock of a job.
+    #: Log index of the latest AcquireLock command for this claim, which a client may send more than once. A ForsakeLock
+    #: that refers to an earlier AcquireLock has no effect. Unused if the grant comes from a job's `lock` setting.
     served: int
     #: Id of the waiter that got the grant. 0: the claim did not have to wait.
     waiter: int = 0
@@ -94,7 +94,7 @@ class Waiter:
 
 
 def has_room(lock: Lock, grants: Iterable[Grant], now_ms: int, *, shared: bool) -> bool:
-    """Return whether the lock has room for another grant. A lost grant takes room until its instant `free_ms`.
+    """Return whether the lock has room for another grant. A lost grant counts as held until its `free_ms`.
 
     `shared`: whether the new grant is for a reader. Only locks of kind RW have readers.
 

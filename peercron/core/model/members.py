@@ -11,7 +11,7 @@ from peercron.core.limits import NODE_RUNS_MAX
 class Role(StrEnum):
     VOTER = "voter"  # Votes and runs jobs.
     WITNESS = "witness"  # Votes, but runs no jobs.
-    LEARNER = "learner"  # Receives the log, but does not vote. `Seat.becomes` is the next role of the member.
+    LEARNER = "learner"  # Receives the log, but does not vote. `Seat.becomes` is the role it will be promoted to.
 
 
 #: Roles that count for a majority.
@@ -22,15 +22,15 @@ VOTING = frozenset({Role.VOTER, Role.WITNESS})
 class Seat:
     """A member in the Raft configuration. Its `address` ("host:port") can change, its `id` never does."""
 
-    #: The id belongs to one data directory for ever. The id of a founding member is its first address. Other members
+    #: The id is permanently tied to one data directory. The id of a founding member is its first address. Other members
     #: have random ids.
     id: str
     #: No other member of the cluster has this name.
     name: str
     address: str
     role: Role = Role.VOTER
-    #: The role that a learner gets when it has received the whole log. LEARNER: the member stays a learner and runs
-    #: jobs.
+    #: The role that a learner gets when it has received the whole log. If this is LEARNER, the member is never
+    #: promoted: it runs jobs, but does not vote.
     becomes: Role = Role.VOTER
 
     @property

@@ -48,8 +48,8 @@ class Item:
 
     #: The id never changes, even if the item moves to another queue.
     id: int
-    #: Items of equal priority are delivered in the order of their places. An item that enters a queue gets a larger
-    #: place than all items before it.
+    #: Sequence number: an item that enters a queue gets a larger number than all earlier items. Items of equal priority
+    #: are delivered in this order.
     place: int
     payload: bytes
     #: True: the payload is arbitrary bytes. False: the payload is JSON text.
@@ -62,7 +62,7 @@ class Item:
     not_before_ms: int
     #: Number of deliveries that count towards `Queue.max_attempts`.
     attempts: int = 0
-    #: Token of the current delivery. 0: the item waits.
+    #: Token of the current delivery. 0: the item is waiting in the queue.
     token: int = 0
     #: For a dead letter: key of the queue in which its deliveries failed. Otherwise empty.
     origin: str = ""
@@ -81,7 +81,7 @@ class Delivery:
 
     queue: str
     items: tuple[int, ...]
-    #: Label of the receiver, for people.
+    #: Human-readable name of the receiver.
     owner: str
     received_ms: int
 
@@ -89,7 +89,8 @@ class Delivery:
 class _Heap:
     """A heap of entries. The last element of an entry is the id of an item.
 
-    A discarded entry stays in the heap until it is the smallest, or until more than half of the entries are discarded.
+    Deletion is lazy: a discarded entry stays in the heap until it reaches the top, or until more than half of the
+    entries are discarded.
     """
 
     __slots__ = ("_discarded", "_entries")
@@ -179,7 +180,7 @@ class QueueIndex:
 
     @property
     def ready(self) -> int:
-        """Return the number of ready items, as of the last `release`."""
+        """Return the number of ready items. Items whose delay is over count only after `release` has been called."""
         return len(self._ready)
 
     @property
@@ -287,9 +288,9 @@ def _rank(item: Item) -> tuple[int, int, int]:
 
 
 def oldest_ms(items: Iterable[Item], now_ms: int) -> int | None:
-    """Find the first item that is not delayed. Return the time since which this item has been available.
+    """Return the time at which the first item that is not delayed became available.
 
-    None: there is no such item among the first OLDEST_SEARCHED_MAX.
+    Returns None if there is no such item among the first OLDEST_SEARCHED_MAX items.
     """
     for item in islice(items, OLDEST_SEARCHED_MAX):
         since_ms = max(item.put_ms, item.not_before_ms)

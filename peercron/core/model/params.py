@@ -15,7 +15,7 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 def flaw(params: Params, task: Task) -> str:
-    """Return the first problem in the parameters of a run with this task, as a reason code. Empty: there is none.
+    """Check the parameters for a run of `task`. Return the reason code of the first error, or "" if they are valid.
 
     >>> from peercron.core.model.task_kinds import CommandTask
     >>> from peercron.core.reasons import words

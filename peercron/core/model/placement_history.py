@@ -9,7 +9,7 @@ from dataclasses import dataclass
 class Place:
     """A member's place in the rotation of a job in mode `turns`.
 
-    A member whose session ends loses its place. When the member comes back, it joins at the end.
+    A member whose session ends loses its place. When the member comes back, it goes to the end of the rotation.
     """
 
     member: str
@@ -18,10 +18,10 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Incumbent:
-    """The current member of a job in mode standby."""
+    """The active member of a job in mode standby: the one that gets the job's runs."""
 
     member: str
-    #: When the member became the current one.
+    #: When the member became the active one.
     since_ms: int
 
 

@@ -30,7 +30,7 @@ class Guarantee(StrEnum):
 
 
 class Overlap(StrEnum):
-    """The policy for a slot while an earlier run of the job is live."""
+    """What to do if a slot is due while an earlier run of the job is still live."""
 
     FORBID = "forbid"
     ALLOW = "allow"
@@ -55,7 +55,7 @@ class Misfire:
     policy: MisfirePolicy = MisfirePolicy.LATEST
     #: How late a slot can still run. 0: one hour, or the time between two slots if that is longer.
     window_ms: int = 0
-    #: Policy ALL: at most this many missed slots run, and these are the newest ones.
+    #: With policy ALL: only the newest `max` missed slots run.
     max: int = 20
 
 
@@ -68,7 +68,7 @@ class Backoff(StrEnum):
 
 
 class RetryOn(StrEnum):
-    """Where a failed run is tried again, if there is a choice."""
+    """Which node retries a failed run, if several nodes are eligible."""
 
     OTHER_NODE = "other_node"
     SAME_NODE = "same_node"
@@ -79,7 +79,7 @@ class RetryOn(StrEnum):
 class Retry:
     """The rule for retries after a failure or a timeout."""
 
-    #: Maximum number of retries. New attempts after a lost one do not count.
+    #: Maximum number of retries. An attempt that replaces a lost attempt does not count as a retry.
     max: int = 0
     backoff: Backoff = Backoff.EXPONENTIAL
     #: Pause before the first retry. `backoff` says how the pauses grow from there.
@@ -100,7 +100,7 @@ class Concurrency:
 
 
 class OnDisconnect(StrEnum):
-    """The policy for attempts of the job on a node whose session has ended."""
+    """What a node does with its running attempts of the job when its session ends."""
 
     KILL = "kill"
     KEEP = "keep"
@@ -122,7 +122,7 @@ class FlowPolicy:
     #: The policy for a new flow while earlier flows of the job are live. None: flows do not wait for each other. Then
     #: only the `overlap` of each job applies.
     overlap: Overlap | None = None
-    #: How long a flow may take. A flow that takes longer is a problem. 0: no limit.
+    #: How long a flow may take. A flow that takes longer is reported as a problem. 0: no limit.
     within_ms: int = 0
 
 
@@ -140,13 +140,13 @@ class Notify:
 
 @dataclass(frozen=True, slots=True)
 class Expect:
-    """Time limits of a job. Exceeding one is a problem. 0: no limit."""
+    """Time limits of a job. If one is exceeded, a problem is reported. 0: no limit."""
 
-    #: From the time at which a run is due until the run starts.
+    #: A run must start within this time after it is due.
     start_ms: int = 0
-    #: From the time at which a run is due until the run ends.
+    #: A run must end within this time after it is due.
     end_ms: int = 0
-    #: From one success to the next.
+    #: Longest allowed time between two successful runs.
     success_ms: int = 0
 
 

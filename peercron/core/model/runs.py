@@ -28,7 +28,7 @@ NO_RUN_STATES = frozenset({RunState.SKIPPED, RunState.MISSED})
 
 
 class AttemptState(StrEnum):
-    ASSIGNED = "assigned"  # A node has got the attempt, but has not reported the start yet.
+    ASSIGNED = "assigned"  # The attempt is assigned to a node, which has not reported the start yet.
     READY = "ready"  # The attempt's process waits at the barrier of a parallel run.
     STARTED = "started"
     SUCCEEDED = "succeeded"
@@ -58,13 +58,13 @@ class Attempt:
     #: Why the attempt ended: a reason code or free text.
     reason: str = ""
     output_tail: str = ""
-    #: The result that the node has reported too late, after the attempt was lost. This result has no effect.
+    #: A result that the node reported after the attempt had been recorded as lost. It is kept only for information.
     note: str = ""
     #: Why this node was chosen: a reason code.
     why: str = ""
     #: The result that the attempt left for later steps of the flow: a JSON object. Empty: none.
     result: str = ""
-    #: Processor time of all processes of the attempt, and the largest memory that one of them used. 0: unknown.
+    #: Processor time of all processes of the attempt, and the peak memory of the largest process. 0: unknown.
     cpu_ms: int = 0
     peak_bytes: int = 0
 
@@ -85,8 +85,9 @@ class Shard:
 class Run:
     """The work for one slot, request or event. A shard is a run too."""
 
-    #: "job-uid/slot_ms" for a slot of the schedule, so a slot that is planned twice runs once. For a request or an
-    #: event, the id has "m" or "e" and the index of the log entry that created the run, such as "job-uid/m17".
+    #: A scheduled run has the id "job-uid/slot_ms", so a slot that is planned twice still runs only once. Other ids
+    #: contain "m" (manual request) or "e" (event) and the log index at which the run was created, such as
+    #: "job-uid/m17".
     id: str
     job_uid: str
     job_key: str
@@ -111,27 +112,28 @@ class Run:
     not_before_ms: int = 0
     #: The last checkpoint of a Python job, as JSON, for the next attempt. Empty: there is none, or the run has ended.
     checkpoint: bytes = b""
-    #: Reason code: which event started the run, or which earlier run or flow this run repeats. Empty: neither.
+    #: A reason code that names the event that started the run, or the earlier run or flow that this run repeats. Empty
+    #: for all other runs.
     cause: str = ""
     #: If the run processes a queue item: token of the delivery that holds this item. 0: the run processes no item.
     delivery: int = 0
     #: For a shard: id of the parent run, and number of the shard from 0. See `placement.shard_actions`.
     parent: str = ""
     shard: int = 0
-    #: Id of the only member that may do the work. Empty: any member may do the work. Each shard has such a member. In
-    #: mode single, the runs that a file trigger (`on.file`) started have one too.
+    #: Id of the member to which the run is pinned. Empty: any member may run it. All shards are pinned. In mode single,
+    #: runs that a file trigger (`on.file`) started are pinned too.
     member: str = ""
-    #: Number of the run's shards. 0: there are none. For a shard: the number that its parent had when the shard was
-    #: created.
+    #: Number of the run's shards. 0: there are none. In a shard, this is the parent's number of shards at the time when
+    #: the shard was created.
     shards: int = 0
-    #: The run's ended shards, in order of their end.
+    #: The run's ended shards, in the order in which they ended.
     ended: tuple[Shard, ...] = ()
     #: When the barrier of the run's shards times out. 0: there is no barrier. -1: the barrier will never open.
     barrier_by_ms: int = 0
     #: When the barrier opened. 0: it has not opened.
     opened_ms: int = 0
-    #: Mode queue: the queue with an item for the run, as "namespace/name". The item's key is the run's id. Empty: there
-    #: is no such item. See `queries.queue_item_runs`.
+    #: Mode queue: "namespace/name" of the queue that holds the item that was created for this run. The item's key is
+    #: the run's id. Empty: there is no such item. See `queries.queue_item_runs`.
     posted: str = ""
     #: Size of the payload of the webhook call that started the run. 0: no payload.
     payload_bytes: int = 0
@@ -149,8 +151,8 @@ class Run:
     def final_attempt(self) -> Attempt | None:
         """Return the attempt that explains the outcome. None: the run had no attempt.
 
-        This is the last attempt with the same outcome as the run. If there is none, it is the last attempt. In a run
-        with shards, the last attempt can have another outcome than the run.
+        This is the last attempt with the same outcome as the run. If there is none, it is the last attempt. The two can
+        differ in a run with shards: for example, the run fails although its last shard succeeds.
         """
         tries = self.tries
         alike = [attempt for attempt in tries if attempt.state.value == self.state.value]

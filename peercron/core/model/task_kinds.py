@@ -7,7 +7,7 @@ from enum import StrEnum
 
 
 class SecretSource(StrEnum):
-    """Where the node finds the value of an environment entry."""
+    """Where the node finds the value of an environment variable."""
 
     LITERAL = "literal"
     FILE = "file"

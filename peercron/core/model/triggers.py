@@ -10,14 +10,14 @@ from peercron.core.model.task_kinds import EnvEntry
 
 
 class DstGap(StrEnum):
-    """The policy for a slot at a fixed time of day that a clock change skips."""
+    """What to do with a slot whose local time does not exist, because daylight saving time moves the clock forward."""
 
     RUN_AFTER = "run_after"
     SKIP = "skip"
 
 
 class DstOverlap(StrEnum):
-    """The policy for a slot at a fixed time of day that occurs twice because of a clock change."""
+    """What to do with a slot whose local time occurs twice, because the clock moves back after daylight saving time."""
 
     FIRST = "first"
     SECOND = "second"
@@ -28,9 +28,9 @@ class DstOverlap(StrEnum):
 class CronTrigger:
     """Slots from a cron expression in a time zone.
 
-    If `dst_gap` or `dst_overlap` is None, its value depends on the expression. For fixed times of day, the values are
-    `run_after` and `first`. If the minute or the hour begins with `*`, they are `skip` and `both`, so the slots follow
-    the real elapsed time.
+    If `dst_gap` or `dst_overlap` is None, a default applies that depends on the expression. For fixed times of day, the
+    defaults are dst_gap = run_after and dst_overlap = first. If the minute or hour field begins with `*`, they are
+    dst_gap = skip and dst_overlap = both, so that the slots follow the real elapsed time.
     """
 
     expression: str
@@ -94,8 +94,9 @@ class QueueTrigger:
 class ProbeTrigger:
     """A slot whenever a probe begins to pass, or whenever it begins to fail: see `well`.
 
-    All nodes that may run the job run the probe. If the probe looks for a file, each node has a result of its own, and
-    a change on one node is enough for a slot. Any other probe has one result: that of the majority of these nodes.
+    The probe runs on all nodes that may run the job. For a file probe, each node has its own result, and a change on
+    one node is enough to create a slot. For all other probes, the majority of these nodes decides whether the probe
+    passes.
     """
 
     check: Check

@@ -74,7 +74,7 @@ def choose(state: ClusterState, job: Job, run: Run) -> Choice:
 def members_to_wait_for(state: ClusterState, job: Job, run: Run) -> tuple[str, ...]:
     """Return the ids of the members that have no room for the run now. The run can start when one of them has room.
 
-    Empty: the run does not wait for room.
+    The result is empty if the run is not waiting for a full member.
     """
     definition = run.definition or job.definition
     if run.parent:
@@ -86,7 +86,8 @@ def members_to_wait_for(state: ClusterState, job: Job, run: Run) -> tuple[str, .
 def _without_full(state: ClusterState, job: Job, run: Run, candidates: Sequence[Member]) -> Sequence[Member]:
     """Return the candidates that have room.
 
-    In the modes of PARTICULAR, return all candidates: the run must wait for the member that its mode prescribes.
+    For the modes in PARTICULAR, full candidates are returned too. These modes prescribe one member, and the run must
+    wait for that member.
     """
     if job.definition.mode in PARTICULAR:
         return candidates
@@ -94,15 +95,16 @@ def _without_full(state: ClusterState, job: Job, run: Run, candidates: Sequence[
 
 
 def _choose_by_mode(state: ClusterState, job: Job, run: Run, candidates: Sequence[Member]) -> Choice:
-    # MODES does not have the modes with shards. The job may have got such a mode after this run began without shards.
-    # Then the run continues without them, on the least loaded node.
+    # The job may have been changed to a mode with shards after this run began without shards. MODES has no entry for
+    # such a mode, so the run continues without shards on the least loaded node.
     return MODES.get(job.definition.mode, least_loaded)(state, job, run, candidates)
 
 
 def _online(state: ClusterState, job: Job, run: Run) -> list[Member]:
     """Return the members that can take the run now.
 
-    If the trigger fired on one member, only this member can take the run, unless the member was removed.
+    A run that is pinned to a member (`run.member`), for example by a file trigger, can go only to that member. If that
+    member was removed from the cluster, any eligible member can take the run.
     """
     online = eligible(state, job.definition)
     return [member for member in online if member.info.id == run.member] if run.member in state.members else online
@@ -111,7 +113,8 @@ def _online(state: ClusterState, job: Job, run: Run) -> list[Member]:
 def placeable(state: ClusterState, job: Job, run: Run) -> bool:
     """Return whether the planner should place the run now.
 
-    True if a member can take the run. Also true if no member ever can: the placement then ends the run.
+    True if a member can take the run. Also true if all candidates have refused the run, because placing it then ends
+    it.
     """
     definition = run.definition or job.definition
     if definition.mode in SHARED and state.level >= WAITING_SHARDS_LEVEL:

@@ -15,14 +15,14 @@ from peercron.core.queries.health_checks import health_problem
 from peercron.core.reasons import coded
 
 #: From this feature level on, members that have reached the job's limit per node also get a shard of a new run. The
-#: shard waits. In older levels, these members do not take part in the run.
+#: shard waits until its member is below the limit. At lower feature levels, these members do not take part in the run.
 WAITING_SHARDS_LEVEL = 3
 
 
 def definition_for_placement(job: Job, run: Run) -> Definition:
     """Return the definition that decides which members can take the run's next attempt.
 
-    This is the current definition of the job, also for a retry. But a shard keeps the definition of its run.
+    This is the job's current definition, even for a retry. Only a shard uses the definition with which its run began.
     """
     return run.definition if run.parent and run.definition is not None else job.definition
 
@@ -40,8 +40,9 @@ def eligible(state: ClusterState, definition: Definition) -> list[Member]:
 def eligible_for_shards(state: ClusterState, definition: Definition) -> list[Member]:
     """Return the members that can get a shard of a new run, in the order of `state.members`.
 
-    A member gets a shard even if it has reached the job's limit `concurrency.per_node`. The shard then waits. There are
-    two exceptions: older feature levels, and mode contend with losers = skip, where one node does all the work.
+    A member gets a shard even if it has reached the job's limit `concurrency.per_node`. The shard then waits. Such a
+    member is left out in two cases: below WAITING_SHARDS_LEVEL, and in mode contend with losers = skip, where one node
+    does all the work.
     """
     one_does_all = definition.mode is Mode.CONTEND and definition.losers is Losers.SKIP
     if state.level < WAITING_SHARDS_LEVEL or one_does_all or not definition.concurrency.per_node:
@@ -50,7 +51,7 @@ def eligible_for_shards(state: ClusterState, definition: Definition) -> list[Mem
 
 
 def ineligibility(state: ClusterState, definition: Definition, member: Member) -> str:
-    """Return the reason why the member cannot run the job now. Empty: it can."""
+    """Return why the member cannot run the job now, or "" if it can."""
     reason = exclusion(state, definition, member)
     if not reason and definition.checks:
         reason = health_problem(state, definition, member)
@@ -60,13 +61,14 @@ def ineligibility(state: ClusterState, definition: Definition, member: Member) -
 
 
 def may_run(state: ClusterState, member: Member, definition: Definition) -> bool:
-    """Return whether the job may go to this member. Health checks and limits are ignored."""
+    """Return whether the member may run the job, ignoring health checks and concurrency limits."""
     return not exclusion(state, definition, member)
 
 
 def exclusion(state: ClusterState, definition: Definition, member: Member) -> str:
-    """Return the reason why the job may not go to this member: it is offline, drained, or no candidate. Empty: the job
-    may go there.
+    """Return why the member may not run the job, or "" if it may.
+
+    A member is excluded if it is offline, drained, or not a candidate (see `is_candidate`).
     """
     if not member.open:
         return coded("session_closed")
@@ -76,14 +78,14 @@ def exclusion(state: ClusterState, definition: Definition, member: Member) -> st
 
 
 def is_candidate(state: ClusterState, definition: Definition, member: Member) -> bool:
-    """Return whether the job could go to this member if the member were online and not drained."""
+    """Return whether the member would be allowed to run the job if it were online and not drained."""
     return not _why_no_candidate(state, definition, member)
 
 
 def _why_no_candidate(state: ClusterState, definition: Definition, member: Member) -> str:
-    """Return the reason why the member is no candidate. Empty: it is one.
+    """Return why the member is not a candidate for the job, or "" if it is a candidate.
 
-    A candidate has a role that runs jobs, and matches `nodes` and `where`.
+    A candidate is a member whose role runs jobs, and that matches the job's `nodes` and `where` settings.
     """
     seat = state.seats.get(member.info.id)
     if not (seat.runs_jobs if seat else member.info.role is Role.VOTER):

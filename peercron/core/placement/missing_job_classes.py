@@ -20,7 +20,7 @@ from peercron.core.reasons import coded, joined
 
 
 def target_of(definition: Definition) -> str:
-    """Return the class that the job runs, as "module:Class". Empty: it runs none."""
+    """Return the class that the job runs, as "module:Class", or "" if the job is not a Python class."""
     return definition.task.target if isinstance(definition.task, ClassTask) else ""
 
 
@@ -45,7 +45,10 @@ def refused(run: Run, member: Member) -> bool:
 def untried_members(
     state: ClusterState, definition: Definition, run: Run, candidates: Sequence[Member]
 ) -> Sequence[Member]:
-    """Return the candidates that have not refused the run. If possible, leave out those that lack the job's class."""
+    """Return the candidates that have not refused the run.
+
+    Candidates that are known to lack the job's class are left out too, unless that would leave no candidate.
+    """
     if not run.attempts and not state.lacking:
         return candidates
     untried = [member for member in candidates if not refused(run, member)]
@@ -53,9 +56,9 @@ def untried_members(
 
 
 def class_missing_everywhere(state: ClusterState, definition: Definition, run: Run) -> str:
-    """If all candidates have refused the run, return the reason why it must fail. Empty: a candidate may still take it.
+    """Return the reason for failing the run if all candidates have refused it. Otherwise return an empty string.
 
-    Drained and offline members are candidates too.
+    Drained and offline members count as candidates, so the run does not fail before they have refused it too.
     """
     last = run.attempts[-1] if run.attempts else None
     if last is None or last.state is not AttemptState.REFUSED:

@@ -12,7 +12,7 @@ from peercron.core.queries.retries import prefer_by_policy
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """The member that gets the next attempt, and why. If `member` is None, the run waits, and `why` says for what.
+    """The member that gets the next attempt, and why. If `member` is None, `why` says why the run must wait.
 
     `busy`: ids of members that have no room for the run now. The run can start when one of them has room.
     """
@@ -25,7 +25,8 @@ class Choice:
 def preferred_members(run: Run, candidates: Sequence[Member]) -> Sequence[Member]:
     """Return the candidates that are preferred for the next attempt. If none is preferred, return all candidates.
 
-    If the last attempt failed, `retry.on` decides. If it was lost, all members but the one that ran it are preferred.
+    If the last attempt failed, the job's `retry.on` decides. If the last attempt was lost, all members are preferred
+    except the one that ran that attempt.
     """
     wanted = prefer_by_policy(run, candidates)
     loser = run.attempts[-1].member if run.attempts and run.attempts[-1].state is AttemptState.LOST else None

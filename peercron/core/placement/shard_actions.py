@@ -1,9 +1,9 @@
-"""Shards: the parts of a run on several nodes. This module decides what is due for them.
+"""Shards: the parts of a run on several nodes. This module decides the next actions for the shards.
 
 A run in mode `parallel` has a shard for each of its nodes. A run in mode `contend` gets a shard for each node that
 contends, in the order of their `Contend` commands.
 
-A shard is a run with three differences:
+A shard is itself a `Run`. It differs from an ordinary run in three ways:
 
 * The id of a shard consists of the id of the run (its parent), "#" and a number.
 * A shard stays on its member, unless `modes.parallel.substitute` names another one.
@@ -34,7 +34,7 @@ from peercron.core.reasons import coded
 GIVEN_UP = -1
 #: Modes whose runs have shards.
 SHARED = frozenset({Mode.PARALLEL, Mode.CONTEND})
-#: Results of shards that have not succeeded, worst first.
+#: The possible outcomes of an unsuccessful shard, worst first.
 WORST = (RunState.FAILED, RunState.TIMED_OUT, RunState.LOST, RunState.CANCELLED, RunState.SKIPPED)
 
 
@@ -56,7 +56,8 @@ class ShardActions:
     open_barrier: bool = False
     #: The barrier will never open, because too few shards can reach it.
     give_up_barrier: bool = False
-    #: In mode contend: ask the nodes again which of them want to run the job, because no shard has run to its end.
+    #: In mode contend: ask the nodes again which of them want to run the job, because no shard has succeeded, failed or
+    #: timed out.
     ask_again: bool = False
     #: The run ends with this outcome and reason.
     outcome: tuple[RunState, str] | None = None
@@ -124,10 +125,10 @@ def at_barrier(state: ClusterState, shard: Run) -> bool:
 
 
 def shard_before(state: ClusterState, shard: Run) -> str:
-    """Return the id of a shard of the same run that must get its place on a node before this shard. Empty: none.
+    """Return the id of a sibling shard that must be placed before this shard, or "" if there is none.
 
-    Shards that start together hold their places until the last shard has a place too. So two runs could wait for each
-    other on full nodes. To prevent that, all runs take places in the same order of nodes.
+    A shard that waits at a barrier occupies capacity on its node until all its siblings are placed. On full nodes, two
+    runs could therefore deadlock. To prevent that, every run places its shards in the order of the member ids.
     """
     if state.level < ROOM_LEVEL or not at_barrier(state, shard):
         return ""
@@ -164,10 +165,10 @@ def _cancelled(run: Run, live: Sequence[Run]) -> ShardActions:
 
 
 def _without_node(state: ClusterState, run: Run, definition: Definition, live: Sequence[Run]) -> ShardActions | None:
-    """Return what is due for queued shards whose nodes cannot run them: each moves to another node, waits for its own
-    node to return, or ends.
+    """Return the actions for queued shards whose nodes cannot run them, or None if there is no such shard.
 
-    None: there is no such shard. A shard is not examined before its retry pause is over.
+    Each of these shards moves to another node, waits for its own node to return, or ends. Shards that are still in
+    their pause before a retry are ignored.
     """
     ends: list[tuple[Run, RunState, str]] = []
     for shard in _queued(live):
@@ -189,7 +190,7 @@ def members_of(state: ClusterState, run: Run) -> set[str]:
 
 
 def shard_problem(state: ClusterState, definition: Definition, shard: Run) -> str:
-    """Return the reason why the shard's member cannot run it. Empty: it can."""
+    """Return why the shard's member cannot run the shard, or "" if it can."""
     member = state.members.get(shard.member)
     if member is None:
         return coded("shard_node_removed")
@@ -273,7 +274,7 @@ def _contended(state: ClusterState, run: Run, definition: Definition, live: Sequ
 
 
 def _why_over(state: ClusterState, run: Run, definition: Definition, winner: Shard | None) -> str:
-    """Return the reason why no further shard runs. Empty: the next one runs."""
+    """Return why the contest is over, or "" if the next shard may run."""
     if definition.losers is Losers.WAIT:
         return ""
     if winner is not None:

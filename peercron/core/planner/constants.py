@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-#: A time for things that are due at once. It lies before all real times.
+#: Due time for work that must be done immediately. It is earlier than any real timestamp.
 AT_ONCE: Final = -1
 
-#: Pause before another try if a command was refused for an unexpected reason, or if the slots of a job cannot be
-#: computed. Without the pause, a bug would make the leader try again and again.
+#: How long the planner waits before a retry if a command was refused for an unexpected reason, or if the slots of a job
+#: cannot be computed. Without this delay, a bug would make the leader retry in a tight loop.
 REST_MS: Final = 60_000

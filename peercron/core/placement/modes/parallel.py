@@ -35,10 +35,10 @@ def shard_members(state: ClusterState, definition: Definition, run: Run, candida
 
 
 def substitute(state: ClusterState, definition: Definition, shard: Run, taken: Collection[str]) -> str:
-    """Return the id of the member that takes over a shard whose own member cannot run it. Empty: no member does.
+    """Choose a replacement for a shard's member that cannot run the shard. Return its id, or "" if there is none.
 
-    A shard can move only in a job with `count`, where any member may do the work. `taken`: ids of the members that get
-    no further shard of this run, because they have or had one.
+    A shard can move only in a job with `count`, where any member may do the work. The members whose ids are in `taken`
+    are not chosen, because they already have or had a shard of this run.
     """
     was_refused = bool(shard.attempts) and shard.attempts[-1].state is AttemptState.REFUSED
     returns = definition.retry.on is RetryOn.SAME_NODE and not was_refused
@@ -71,7 +71,7 @@ def shard_reason(definition: Definition, shard: Run) -> str:
 
 
 def _by_load(state: ClusterState, definition: Definition, run: Run, members: Iterable[Member]) -> list[Member]:
-    """Return the members, the least loaded first. A hash of the run decides between equals.
+    """Return the members, the least loaded first. A hash of the run id and the member's name breaks ties.
 
     Members on which the shard would have to wait for other attempts of the job come last.
     """

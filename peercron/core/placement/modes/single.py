@@ -16,7 +16,7 @@ from peercron.core.reasons import coded
 def least_loaded(state: ClusterState, job: Job, run: Run, candidates: Sequence[Member]) -> Choice:
     """Choose the candidate with the fewest live attempts, among those that `preferred_members` returns.
 
-    If several have equally few, a hash of the run chooses one, so that the runs are spread evenly.
+    Ties are broken by `hash_weight`, so that the runs are spread evenly.
     """
     others = preferred_members(run, candidates)
     loads = [live_attempts_on(state, member) for member in others]

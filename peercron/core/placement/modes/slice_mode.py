@@ -1,4 +1,4 @@
-"""Mode slice with on_absent = fill: if the owner of a slice cannot run the job, the next node in order does."""
+"""Mode slice with on_absent = fill: if the owner of a slice cannot run the job, the next node takes over."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Mode standby: one member does the work until it fails.
 
-If the current member cannot run the job when a run is due, the first eligible member in the job's order takes over.
+If the active member cannot run the job when a run is due, the first eligible member in the job's order takes over.
 Later, the job can return to a member that comes earlier in the order, but only after that member has been healthy for a
 while. So a member that flaps does not get the job back each time.
 """
@@ -42,7 +42,7 @@ def in_order(state: ClusterState, definition: Definition, candidates: Sequence[M
 
 
 def incumbent_of(state: ClusterState, job: Job, candidates: Sequence[Member]) -> Member | None:
-    """Return the job's current member if it is among the candidates. None: it is not, or there is no current member."""
+    """Return the job's active member, or None if the job has none or that member is not among the candidates."""
     holder = state.incumbents.get(job.uid)
     return next((member for member in candidates if holder and member.info.id == holder.member), None)
 

@@ -29,9 +29,9 @@ def first_in_rotation(state: ClusterState, job: Job, run: Run, candidates: Seque
 def turn_order(state: ClusterState, job: Job) -> tuple[Place, ...]:
     """Return the current rotation: members that kept their place, then new ones in the order of the member table.
 
-    A place belongs to a session. So a member that goes offline loses its place, and joins at the end when it returns. A
-    member that misses its turn because of a health check or a limit keeps its place, and gets the next run that it can
-    take.
+    A member keeps its place only as long as its session lasts. If it goes offline, it rejoins at the end of the
+    rotation. A member that misses its turn because of a health check or a limit keeps its place, and gets the next run
+    that it can take.
     """
     here = {m.info.id: m.session for m in state.members.values() if may_run(state, m, job.definition)}
     stayed = [place for place in state.turns.get(job.uid, ()) if here.get(place.member) == place.session]
