@@ -14,7 +14,7 @@ from peercron.http.auth import SAFE_METHODS
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import NodePort, node_of
 
-#: Prefix of the paths of webhooks. Their route itself calls `check_host`, and only for jobs without `webhook_secret`.
+#: Prefix of webhook paths. The webhook route calls `check_host` itself, but only for jobs without `webhook_secret`.
 #: Signed calls may have any name in the Host header, because tunnels and proxies pass on a public name.
 HOOKS: Final = "/v1/hooks/"
 #: Size of the cache of parsed host names. Most requests name one of a few hosts.
@@ -25,10 +25,10 @@ HOSTS_REMEMBERED: Final = 64
 async def reject_cross_origin(
     request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
 ) -> web.StreamResponse:
-    """Reject writes from other origins. Browsers mark them with headers that programs do not need to send.
+    """Reject writes from other origins. They are recognized by the browser's Origin and Sec-Fetch-Site headers.
 
-    This also stops DNS rebinding: a page whose name suddenly resolves to the address of a node could otherwise use the
-    node through the browser of somebody who can reach it. `check_host` finds such requests.
+    This also stops DNS rebinding, through `check_host`. In that attack, the host name of a web page suddenly resolves
+    to the address of a node. The page could then use the node through a visitor's browser.
     """
     host = _host_name(request.host)
     if host is None:
@@ -44,7 +44,7 @@ async def reject_cross_origin(
 
 
 def check_host(request: web.Request) -> None:
-    """Reject a request that a page of another site may have sent by DNS rebinding. Raises BadRequest.
+    """Raise BadRequest if a page of another site may have sent the request by DNS rebinding.
 
     An IP address or localhost is always accepted. If the node listens on loopback only, any other host is rejected.
     Otherwise programs may use any name, but browsers must use the name or address of a node. If the cluster requires
@@ -89,7 +89,7 @@ def _host_name(host_header: str) -> str | None:
 
 
 def _is_browser(request: web.Request) -> bool:
-    """Tell whether a browser sent the request. PowerShell claims to be one, but is not."""
+    """Tell whether a browser sent the request. PowerShell does not count, although its User-Agent says Mozilla."""
     agent = request.headers.get("User-Agent", "")
     return "Origin" in request.headers or (agent.startswith("Mozilla/") and "PowerShell" not in agent)
 

@@ -1,5 +1,4 @@
-"""Long polling of queues: a receiver waits at a node until the node's state has an item, and then proposes to receive
-the item.
+"""Long polling of queues: a receiver waits until the node's state has an item, and then proposes `ReceiveItems`.
 
 A waiting receiver costs no log entries. It proposes a command when this node's state shows an item that no earlier
 receiver is about to take. At the end of its wait, it also tries to get an item that another receiver is about to take.
@@ -26,7 +25,7 @@ from peercron.http.disconnects import is_disconnected
 from peercron.http.interfaces import CLOCK, NODE, NodePort, node_of
 from peercron.http.request_parameters import TIMEOUT_S
 
-#: Pause of a receiver that has tried to take an item and got nothing, for example because another node was faster.
+#: How long a receiver pauses after a failed try to take an item, for example when another node was faster.
 RETRY_PAUSE_S: Final = 0.05
 #: A queue with waiting receivers is checked at least this often, even if no change of the queue is reported.
 CHECK_INTERVAL_S: Final = 30.0
@@ -45,7 +44,7 @@ class QueueWaiters:
     """The receivers that wait at this node for one queue, first come, first served.
 
     Args:
-        node: its state shows which items there are.
+        node: the node whose state is checked for items.
         clock: wall clock, for delayed items.
         key: "namespace/name" of the queue.
     """
@@ -80,7 +79,7 @@ class QueueWaiters:
         If the result is True, `items_max` items are reserved for the receiver, even if the queue has fewer. The caller
         must end the reservation.
 
-        `in_front`: get the next items before all other receivers.
+        With `in_front`, this receiver is served before all other waiting receivers.
         """
         receiver = _Receiver(items_max)
         if in_front:
@@ -143,7 +142,7 @@ class QueueWaiters:
 
 
 class WaitersByQueue:
-    """The `QueueWaiters` of one server. Each exists only while a request uses it."""
+    """The `QueueWaiters` of one server. There is one per queue, and it exists only while a request uses it."""
 
     def __init__(self, node: NodePort, clock: Clock) -> None:
         self._node, self._clock = node, clock
@@ -189,7 +188,7 @@ async def receive_items(request: web.Request, command: ReceiveItems, wait_s: flo
     """Receive items, and wait up to `wait_s` for the first one.
 
     Returns:
-        The token of the delivery. None: the queue had no item for this request, or the client has disconnected.
+        The token of the delivery, or None if the queue had no item for this request or the client has disconnected.
 
     Raises:
         NoLeader, Busy, Refused: nothing was received.
@@ -225,7 +224,7 @@ async def receive_items(request: web.Request, command: ReceiveItems, wait_s: flo
 
 
 async def _receive_at_timeout(request: web.Request, command: ReceiveItems, waiters: QueueWaiters) -> int | None:
-    """Make a last try when the wait is over, so that no response says wrongly that the queue is empty.
+    """Make a last try when the wait is over, so that the response does not wrongly report an empty queue.
 
     The last items may be reserved for other requests. The commands of those requests can still fail, so this request
     tries to receive the items too.
@@ -243,8 +242,8 @@ async def _receive_at_timeout(request: web.Request, command: ReceiveItems, waite
 async def _receive(request: web.Request, command: ReceiveItems, waiters: QueueWaiters) -> _Received:
     """Propose the command, and end the reservation that the caller made for it.
 
-    If the client has disconnected meanwhile, the items return to the queue at once. This delivery does not count as one
-    of their attempts.
+    If the client has disconnected meanwhile, the items return to the queue at once. Such a delivery does not count
+    towards the queue's `max_attempts`.
     """
     node = node_of(request)
     try:

@@ -1,5 +1,6 @@
-"""Reads what many routes have in common: consistency, names, parameters and preconditions. `Route` is a row of the
-route table.
+"""Parses the parts of a request that many routes share: consistency, names, parameters and preconditions.
+
+Also defines `Route`, a row of the route table.
 """
 
 from __future__ import annotations
@@ -52,8 +53,8 @@ class Route:
 async def fresh_state(request: web.Request) -> ClusterState:
     """Return the state from which the response to a request is made.
 
-    It contains every write that was acknowledged before the request. With ?consistency=stale, it is the state that this
-    node has already.
+    The state contains every write that was acknowledged before the request. With ?consistency=stale, this node's
+    current state is returned at once, and it may lack recent writes.
     """
     node = node_of(request)
     if not allows_stale(request):
@@ -75,7 +76,7 @@ def path_key(request: web.Request) -> str:
 
 
 def with_namespace(name: str) -> str:
-    """Return the key of a name that may lack its namespace.
+    """Return "namespace/name". A name without a namespace gets the default namespace.
 
     >>> with_namespace("backup"), with_namespace("ops/backup")
     ('default/backup', 'ops/backup')
@@ -113,7 +114,7 @@ def query_flag(request: web.Request, name: str) -> bool:
 
 
 def query_duration_ms(request: web.Request, name: str, default_ms: int, *, max_ms: int) -> int:
-    """Return a duration in ms, at most `max_ms`."""
+    """Return the query parameter `name` as a duration in ms, capped at `max_ms`."""
     try:
         return min(max_ms, parse_duration_ms(request.query[name])) if name in request.query else default_ms
     except ValueError as error:
@@ -121,7 +122,7 @@ def query_duration_ms(request: web.Request, name: str, default_ms: int, *, max_m
 
 
 def query_instant_ms(request: web.Request, name: str, default_ms: int) -> int:
-    """Return an instant in ms since 1970. The client can send the instant in this form or as RFC 3339 text."""
+    """Return the query parameter `name` as an instant in ms since 1970. The client may send ms or RFC 3339 text."""
     text = request.query.get(name)
     if text is None:
         return default_ms
@@ -137,7 +138,7 @@ def query_instant_ms(request: web.Request, name: str, default_ms: int) -> int:
 def expected_revision(request: web.Request) -> int | None:
     """Return the revision that the write expects: from If-Match, or 0 for `If-None-Match: *` (nothing may exist yet).
 
-    None: the write has no condition. `If-Match: *` is no condition either.
+    Returns None if the write is unconditional. `If-Match: *` counts as unconditional.
 
     Raises BadRequest if one of these headers has a value that is not supported. If the value were ignored, the write
     could overwrite another client's change.

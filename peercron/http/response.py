@@ -35,7 +35,8 @@ View = Callable[[], Any]
 class LastChanges:
     """Remembers, for each resource that was read here, at which index its content last changed.
 
-    A resource that was not read before counts as changed now. A blocking read may therefore return early, never late.
+    At its first read, a resource counts as having just changed. A blocking read may therefore return too early, but
+    never too late.
     """
 
     def __init__(self) -> None:
@@ -96,7 +97,8 @@ def cacheable_response(request: web.Request, body: bytes, etag: str, content_typ
 async def iterate_cooperatively(items: Iterable[T]) -> AsyncIterator[T]:
     """Yield the items, and let other tasks run every few milliseconds.
 
-    The state may change in between. Its rows are immutable, but its tables are not, so copy a table before iterating.
+    The cluster state may change between two items. Its rows are immutable, but its tables are not, so copy a table
+    before iterating over it.
     """
     loop = asyncio.get_running_loop()
     until_s = loop.time() + TIME_SLICE_S
@@ -132,7 +134,7 @@ async def blocking_response(
     resource = f"{request.path}?" + "&".join(
         f"{key}={value}" for key, value in sorted(request.query.items()) if key not in ("index", "wait", "consistency")
     )
-    # Read the index first. If the state changes while the view is built, the next request then sees this change as new.
+    # Read the index before building the view, so that the client's next request sees any change made in the meantime.
     seen, body = node.state.index, await _body(view)
     changed_at = changes.changed_at(resource, body, seen)
     deadline = clock.monotonic() + wait_ms / 1_000

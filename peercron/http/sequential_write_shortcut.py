@@ -37,7 +37,7 @@ _HEADER: Final = re.compile(
 #: A request has a body only if it has one of these headers.
 _BODY: Final = re.compile(rb"\r\n(?:content-length|transfer-encoding):", re.IGNORECASE)
 #: aiohttp does not see the writes that are answered here, and would close the connection after an hour without a
-#: request. So aiohttp gets the next write when its last request is older than this.
+#: request. So if aiohttp has answered no request for this long, the next write is passed to aiohttp.
 RENEWED_S: Final = 600.0
 #: A connection remembers the last write that aiohttp has answered, unless its body is longer than this.
 MODEL_BYTES_MAX: Final = 16 * 1024
@@ -68,7 +68,10 @@ class PlainWrite:
 
 
 def plain_write(data: bytes) -> PlainWrite | None:
-    """Parse exactly one request that writes a key. None: `data` is anything else, or has a header not in _HEADER."""
+    """Parse `data` as exactly one request that writes a key.
+
+    Returns None if `data` is anything else, or has a header that _HEADER does not match.
+    """
     if not data.startswith(_PUT):
         return None
     head, _, body = data.partition(b"\r\n\r\n")
@@ -102,9 +105,9 @@ class SequentialWrites:
 
     Only the path, the body and the idempotency key may differ.
 
-    Each piece of received data must be one complete request: a write of a key, or a request without a body. It must
-    arrive while aiohttp is not answering another request. After any other piece, only aiohttp knows where the next
-    request begins, so aiohttp answers all later requests.
+    The shortcut works only while each chunk of received data is one complete request: a write of a key, or a request
+    without a body. The chunk must also arrive while aiohttp is idle. Once a chunk breaks these rules, only aiohttp
+    knows where the next request begins, so aiohttp answers all later requests.
     """
 
     def __init__(self, connection: Connection) -> None:
@@ -112,17 +115,17 @@ class SequentialWrites:
         self._is_usable = True
         #: Whether aiohttp is still answering a request.
         self._is_waiting = False
-        #: The last request that aiohttp has received. None: it was no plain write.
+        #: The last request that aiohttp has received, or None if that request was not a plain write.
         self._last: PlainWrite | None = None
         #: The next write is answered here only if it is like this one. None: aiohttp must answer the next request.
         self._model: _Model | None = None
-        #: Answers a write without aiohttp. None: no such write is being answered.
+        #: The task that is answering a write without aiohttp, if any.
         self._task: asyncio.Task[None] | None = None
         #: Data that has arrived while `_task` is running.
         self._held: list[bytes] = []
 
     def take(self, data: bytes) -> bool:
-        """Answer the request here if that is possible. False: aiohttp must get the data."""
+        """Handle the data here if possible. Return False if the caller must pass it to aiohttp."""
         if not self._is_usable:
             return False
         if self._task is not None:
@@ -153,7 +156,7 @@ class SequentialWrites:
         loop, transport = asyncio.get_running_loop(), self._connection.transport
         if write.others != model.others or loop.time() > model.answered_s + RENEWED_S:
             return False
-        # A client that does not read its responses is left to aiohttp, which waits for it.
+        # If the client is not reading its responses, leave the request to aiohttp, which applies backpressure.
         if transport is None or transport.get_write_buffer_size() or not may_write(model.request):
             return False
         headers = {"Content-Type": model.request.content_type} | ({"Idempotency-Key": write.key} if write.key else {})

@@ -47,7 +47,7 @@ class ChangeLine:
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """The next changes for a client, in order. `index`: the next batch has the changes after this index."""
+    """The next changes for a client, in order. The following batch begins after `index`."""
 
     lines: list[ChangeLine]
     index: int
@@ -55,7 +55,7 @@ class Batch:
 
 @dataclass(slots=True)
 class _NamespaceLines:
-    """The lines of one namespace. Those before `head` have been dropped."""
+    """The changes of one namespace, one `ChangeLine` each. Those before position `head` have been dropped."""
 
     revisions: list[int] = field(default_factory=list)
     lines: list[ChangeLine | None] = field(default_factory=list)
@@ -73,7 +73,7 @@ class _NamespaceLines:
             self.head = 0
 
     def after(self, index: int, prefix: str) -> tuple[list[ChangeLine], bool]:
-        """Return the next batch of lines after the index, for keys with this prefix, and whether it is the last one."""
+        """Return the next batch of lines after `index` for keys with this prefix, and whether no more lines follow."""
         found: list[ChangeLine] = []
         size = 0
         for position in range(bisect_right(self.revisions, index, self.head), len(self.lines)):

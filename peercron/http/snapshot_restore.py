@@ -34,7 +34,7 @@ READ_TIMEOUT_S: Final = 60.0
 #: How many parts of the snapshot are proposed at the same time. Each part blocks the event loop of every member for a
 #: few milliseconds.
 PARTS_AT_ONCE: Final = 2
-#: If the cluster does not answer a command, the command is sent again and again for this long.
+#: How long a command is retried if the cluster does not answer.
 RETRY_S: Final = 30.0
 #: Pause between two tries of a command.
 RETRY_PAUSE_S: Final = 0.1
@@ -92,7 +92,7 @@ async def receive_snapshot(request: web.Request) -> SnapshotUpload:
 
 
 async def _next_piece(request: web.Request) -> bytes:
-    """Return the next bytes of the body, or nothing at its end."""
+    """Return the next bytes of the body, or b"" at its end."""
     try:
         async with asyncio.timeout(READ_TIMEOUT_S):
             return await request.content.readany()
@@ -162,9 +162,9 @@ async def _adopt(node: NodePort, command: AdoptSnapshot, by: str) -> Done:
 
 
 async def _propose_with_retries(node: NodePort, command: Command, by: str = "") -> Done:
-    """Propose a command again and again until it has a result. Raises NoLeader after RETRY_S.
+    """Propose a command, and retry until it has a result. Raises NoLeader if there is none after RETRY_S.
 
-    The cluster may apply the command twice, so this must do no harm.
+    The command must be idempotent, because the cluster may apply it twice.
     """
     last_error: ProposalError = NoLeader()
     try:

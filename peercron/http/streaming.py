@@ -31,7 +31,7 @@ class Source(Protocol):
         ...
 
     def take(self) -> bytes:
-        """Return the next batch of changes, encoded, and advance the position. Empty: there is none yet.
+        """Return the next batch of changes, encoded, and advance the position. Return b"" if there are no new changes.
 
         Raises:
             Compacted: changes after the position have been dropped.

@@ -62,8 +62,8 @@ class InnerRequest(web.Request):
         self._body, self._app = body, outer.app
         #: Whether the client has stopped waiting for the response. It may still be connected.
         self.is_abandoned = False
-        #: Tells the client, before the response, that its change has a place in the log. None: the client has not asked
-        #: for this early message.
+        #: Callback that tells the client, before the response, that the leader has accepted its change. None if the
+        #: client has not asked for this early message.
         self.on_accepted: Callable[[], None] | None = None
 
     @property
@@ -93,9 +93,10 @@ class InnerRequest(web.Request):
 
 
 def check_inner_request(request: web.Request, route: Route) -> None:
-    """Raise BadRequest if a request must not be sent inside another one. Only routes with the scope `data` allow it.
+    """Raise BadRequest for an inner request that its route does not allow.
 
-    Other routes may respond with a stream, which an inner request cannot return.
+    Only routes with the scope `data` allow inner requests. Other routes may respond with a stream, which an inner
+    request cannot return.
     """
     if not isinstance(request, InnerRequest):
         return

@@ -38,7 +38,7 @@ _ID_HEADERS: Final = ("X-GitHub-Delivery", "webhook-id", "Idempotency-Key", "X-G
 
 
 class Event(NamedTuple):
-    """The name and the id of an event. Empty: the sender has given none."""
+    """The name and the id of an event. Each is "" if the sender did not give it."""
 
     name: str
     id: str
@@ -51,7 +51,7 @@ class FittingParams(NamedTuple):
 
 
 def read_form(body: bytes) -> dict[str, str]:
-    """Return the fields of a form. Takes long for a large form. Raises BadRequest.
+    """Return the fields of a form. Slow for a large form. Raises BadRequest if it is not UTF-8 or has too many fields.
 
     >>> read_form(b"ref=main&by=J%C3%B6rg+K.")
     {'ref': 'main', 'by': 'Jörg K.'}
@@ -66,7 +66,7 @@ def read_form(body: bytes) -> dict[str, str]:
 
 
 def json_in_form(body: bytes) -> bytes:
-    """Return the JSON that GitHub and Gitea send in a form. Empty: the body has no such field."""
+    """Return the JSON that GitHub and Gitea send in the form field `payload`, or b"" if the body has no such field."""
     try:
         return read_form(body).get(JSON_FIELD, "").encode()
     except BadRequest:
@@ -83,8 +83,9 @@ def read_event(headers: Mapping[str, str], fields: Mapping[str, Any]) -> Event:
 
 
 def fitting_params(fields: Mapping[str, Any], task: Task, *, of_service: bool) -> FittingParams:
-    """Return the fields that can be params of a run with this task. If there is no room for all of them, return the
-    shortest.
+    """Return the fields that can be params of a run with this task.
+
+    If they exceed the limits of params, the fields with the shortest values are kept.
 
     `of_service`: True if the fields come from a service like GitHub, where nobody can rename them. A field whose name
     is invalid for a param is then left out. Without `of_service`, such a field raises ConfigError.
@@ -119,5 +120,5 @@ def _as_text(value: Any) -> str:
 
 
 def _short(text: Any) -> str:
-    """Return an event's name or id, cut to the maximum length. Empty: the value is not printable text."""
+    """Return an event's name or id, cut to the maximum length, or "" if the value is not printable text."""
     return text[:EVENT_TEXT_LENGTH_MAX] if isinstance(text, str) and text.isprintable() else ""

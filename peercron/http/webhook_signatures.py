@@ -1,7 +1,7 @@
 """Checks the signatures of webhook calls, as GitHub, GitLab, Gitea, Stripe and others make them.
 
 All schemes prove that the sender knows the job's `webhook_secret`. Two of them also sign the time of the call, so that
-an old call cannot be sent again.
+an old call cannot be replayed.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ STANDARD: Final = "webhook-signature"
 #: All headers that can prove who has sent a call.
 SIGNATURE_HEADERS: Final = (*BODY_SIGNATURES, GITLAB_TOKEN, STRIPE, STANDARD)
 NOT_SIGNED: Final = "must be made with the job's webhook_secret, as GitHub, GitLab, Gitea or Stripe do it"
-#: Prefix of secrets whose senders always sign the time, too. With such a secret, a signature of the body alone is
-#: refused, because an old call could be sent again.
+#: Prefix of the secrets of Stripe and Standard Webhooks, which always sign the time of a call too. With such a secret,
+#: a signature of the body alone is refused, because it would allow an old call to be replayed.
 _TIMED_SECRET: Final = b"whsec_"
 
 
@@ -47,7 +47,7 @@ class _Signature(NamedTuple):
 
 
 def flaw_of_signature(headers: Mapping[str, str], bodies: Iterable[bytes], secret: bytes, now_s: float) -> str:
-    """Return what is wrong with the signature of a call. Empty: nothing.
+    """Return what is wrong with the signature of a call, or "" if the signature is valid.
 
     Args:
         headers: the headers of the request, in a mapping that ignores the case of names.
@@ -119,5 +119,5 @@ def _seconds(text: bytes) -> int | None:
 
 
 def _sent(headers: Mapping[str, str], name: str) -> bytes:
-    """Return the bytes of a header. aiohttp keeps those that are not UTF-8 as surrogates."""
+    """Return the raw bytes of a header. aiohttp has decoded any bytes that are invalid UTF-8 as surrogates."""
     return headers.get(name, "").encode(errors="surrogateescape")

@@ -2,8 +2,8 @@
 middlewares, which cost more than the write itself.
 
 A plain request has no query and no unusual headers. Plain requests arrive on a WebSocket (see
-`peercron/requests_over_websocket.py`), or on an HTTP connection where `sequential_write_shortcut` finds them. Their
-responses are the same as those of `http/routes`.
+`peercron/requests_over_websocket.py`), or on an HTTP connection where `sequential_write_shortcut` finds them. They get
+the same responses as from the normal handlers in `http/routes`.
 """
 
 from __future__ import annotations
@@ -90,7 +90,7 @@ async def acquire_directly(
 ) -> web.Response:
     """Acquire a lock and return the response. Call this only if `may_write` has returned True.
 
-    `names` is the result of `lock_to_acquire`, and `route` that of `acquire_route`.
+    `names` comes from `lock_to_acquire`, and `route` comes from `acquire_route`.
     """
     inner[REQUIRED_SCOPE], inner[CALLER] = Scope.DATA, caller_of(connection)
     return await inner.respond_with(acquire, UrlMappingMatchInfo(names, route))
@@ -102,7 +102,7 @@ def acquire_route(app: web.Application) -> web.AbstractRoute:
 
 
 def may_write(connection: web.Request) -> bool:
-    """Return whether this connection may write data. False: it may not, or this node does not know the tokens yet."""
+    """Return whether this connection may write data. Also return False until this node knows the access tokens."""
     if not (connection.app[TOKEN_SYNC].caught_up or node_of(connection).access().required):
         return False
     try:

@@ -29,7 +29,7 @@ from peercron.http.response import json_response
 
 #: Kinds of channels whose address is a secret. The address must stay in a file on the nodes.
 SECRET_KINDS: Final = frozenset({ChannelKind.SLACK, ChannelKind.TEAMS, ChannelKind.DISCORD})
-#: Kinds of channels that need a target in the request. The target of the others can be in a file, or has a default.
+#: Kinds of channels that need a target in the request. Other kinds read their target from a file or use a default.
 TARGET_KINDS: Final = frozenset({ChannelKind.MAIL, ChannelKind.WEBHOOK, ChannelKind.COMMAND})
 
 #: Duration of a silence if the request does not give one.
@@ -67,7 +67,7 @@ async def list_alerts(request: web.Request) -> web.Response:
 async def silence_alerts(request: web.Request) -> web.Response:
     """Send no alerts about some jobs, nodes and queues for a while.
 
-    `pattern` is their name, in which * stands for any text. `duration` 0s ends a silence.
+    `pattern` selects them by name; * stands for any text. A `duration` of 0s ends the silence.
     """
     fields = await read_fields(request, "pattern", "duration", "why")
     pattern, why = fields.text("pattern"), fields.text("why", "")
@@ -149,7 +149,7 @@ async def test_channel(request: web.Request) -> web.Response:
 
 
 def _flaw_of_target(kind: ChannelKind, target: str) -> str:
-    """Return what is wrong with mail addresses or a URL. Empty: nothing."""
+    """Return what is wrong with a channel's target (mail addresses or a URL), or "" if the target is valid."""
     if kind is ChannelKind.MAIL:
         wrong = invalid_address(target)
         return f"{wrong!r:.80} is not an address like ops@example.org" if wrong is not None else ""

@@ -19,7 +19,7 @@ from peercron.http.response import json_response
 from peercron.http.subrequests import InnerRequest
 
 OPERATIONS_MAX: Final = 1_000
-#: Headers that an operation may have. The access token is that of the batch.
+#: Headers that an operation may have. Every operation uses the access token of the batch.
 OwnHeader = Literal["Content-Type", "Idempotency-Key", "Idempotency-Since", "If-Match", "If-None-Match"]
 
 
@@ -99,7 +99,7 @@ def _own_key(key: str, number: int) -> str:
 
 def _inner(request: web.Request, operation: BatchedRequest, key: str | None) -> InnerRequest:
     headers = {"Content-Type": "application/json"} | {str(name): text for name, text in operation.headers.items()}
-    if key:  # operations without a key of their own get one from the key of the batch
+    if key:  # an operation without its own Idempotency-Key gets one that is derived from the batch's key
         since = request.headers.get("Idempotency-Since")
         headers = {"Idempotency-Key": key} | ({"Idempotency-Since": since} if since else {}) | headers
     body = operation.base64 or operation.body.encode()

@@ -39,7 +39,7 @@ async def list_clients(request: web.Request) -> web.Response:
 async def open_client(request: web.Request) -> web.Response:
     """Open a client session. It ends if it is not renewed within `ttl`.
 
-    `expires_in` is the lifetime in seconds. It starts at the moment when the client sent the request.
+    `expires_in` is the lifetime in seconds. It is counted from the moment when the client sent the request.
     """
     fields = await read_fields(request, "label", "ttl")
     label, ttl_ms = fields.text("label", ""), fields.duration_ms("ttl", TTL_MS)
@@ -54,8 +54,8 @@ async def open_client(request: web.Request) -> web.Response:
 async def renew_client(request: web.Request) -> web.Response:
     """Renew a client session. Its lifetime starts again at the moment when the client sent the request.
 
-    `leases` has the fencing tokens of the leases that end with the session. Leases that are newer than the
-    Peercron-Index of the response are missing. Error stale_token: the session has ended.
+    `leases` has the fencing tokens of the leases that end with the session. It includes the leases that were granted up
+    to the Peercron-Index of the response. Fails with `stale_token` if the session has ended.
     """
     await read_fields(request)
     client, node = int(request.match_info["id"]), node_of(request)

@@ -29,7 +29,7 @@ NEXT_SLOTS_REUSED_S: Final = 1.0
 class NextSlots:
     """The jobs that run next, for the overview. Requests within NEXT_SLOTS_REUSED_S share the result of one search.
 
-    Jobs that need no leader are left out, because the leader does not compute their next slots.
+    Leaderless jobs (see `is_leaderless`) are left out, because the cluster state does not have their next slots.
     """
 
     def __init__(self) -> None:

@@ -53,7 +53,7 @@ async def doctor(request: web.Request) -> web.Response:
 
 
 def _all_findings(node: NodePort, now_ms: int, *, whole_cluster: bool) -> Iterator[Finding | None]:
-    """Yield the findings, and None after each job and each lock, so that a long check can pause."""
+    """Yield the findings. Also yield None after each job and each lock, so that the caller can let other tasks run."""
     yield from node_findings(node, now_ms)
     if not whole_cluster:
         return
@@ -86,7 +86,7 @@ def _position(node: NodePort) -> dict[str, Any]:
 
 
 def _rest(findings: list[Finding], check: str, count: int) -> Finding:
-    """Return one finding that stands for `count` more of the same check."""
+    """Return one finding that summarizes the `count` findings of this check that are not listed."""
     example = next(finding for finding in findings if finding.check == check)
     return Finding(example.severity, check, "others", f"{count} more like this", example.advice)
 

@@ -99,8 +99,8 @@ class _EventSource:
         if batch is None:
             index = self.event_log.floor[0]
             raise Compacted(index, f"some of the requested events have been dropped; continue after index {index}")
-        # Without new events, the client has every event that this node has. A client that has read from a faster node
-        # may even be ahead of this node. Its position must not go back.
+        # If the batch is empty, the client has all events up to this node's index. A client that has read from a faster
+        # node may even be further ahead, so never move its position back.
         self._position = batch[-1].position if batch else max(self._position, (self._node.state.index, END_OF_COMMAND))
         return batch
 
@@ -139,7 +139,7 @@ def _encoded_event(event: Event) -> bytes:
 
 
 def _read_kinds(request: web.Request) -> frozenset[str]:
-    """Return the selected kinds. Empty: all."""
+    """Return the event kinds that ?kind= selects. An empty set means all kinds."""
     kinds = [kind for kind in request.query.get("kind", "").split(",") if kind]
     known = (*KINDS, LEADER)
     for kind in kinds:

@@ -25,8 +25,8 @@ from peercron.http.response import json_response
 from peercron.http.routes.jobs import JOB, job_key
 from peercron.past_instant_parser import past_instant
 
-#: Latest year that a request may name. The next slot, or the same instant in another time zone, can be in the following
-#: year, and Python has no year 10000.
+#: Latest year that a request may name. Python's dates end in 9999, and one spare year is needed: the next slot, or the
+#: same instant in another time zone, can fall into the following year.
 YEAR_MAX: Final = 9_998
 #: How many slots of one minute are listed, besides the live runs. The explanation says if there are more.
 SLOTS_MAX: Final = 20

@@ -47,7 +47,7 @@ from peercron.jobspec.params import read_params
 PING: Final = "ping"
 #: A form may be three times as long as the payload in it, because of its escapes.
 FORM_BYTES_MAX: Final = 3 * PAYLOAD_BYTES_MAX + 1_024
-#: Since this feature level, runs have payloads.
+#: Lowest feature level at which runs have payloads.
 PAYLOAD_LEVEL: Final = SINCE[StagePayload]
 
 
@@ -62,11 +62,11 @@ class HookCall(NamedTuple):
 
 async def call_hook(request: web.Request) -> web.Response:
     """Run a job by its webhook. The run gets the JSON or the form of the call as its payload, and the fields as params.
-    Fields for which the params have no room are only in the payload.
+    Fields that exceed the limits of params are only in the payload.
 
     If the job has a `webhook_secret`, the request needs a valid signature and no token. Otherwise it needs a token with
-    scope run, if the cluster has tokens. The overlap policy applies: the run may be skipped, with a reason. The event
-    `ping` of GitHub is answered without a run.
+    scope run, if the cluster has tokens. The overlap policy applies: the run may be skipped, with a reason. GitHub's
+    `ping` event starts no run.
     """
     key, state = job_key(request), await fresh_state(request)
     job = state.jobs.get(state.job_uids.get(key, ""))
@@ -150,10 +150,9 @@ def _forbidden(request: web.Request, problem: str) -> BadRequest:
 
 
 async def _upload(request: web.Request, payload: bytes) -> tuple[int, bytes]:
-    """Commit all parts of a payload except the last one. Returns the upload's id and the last part.
+    """Commit all parts of a payload except the last one. Return the upload's id and the last part.
 
-    Id 0: nothing was uploaded, because the payload has only one part, or an earlier try of this request was
-    committed.
+    The id is 0 if no upload is needed: the payload has only one part, or an earlier try of this request was committed.
 
     An upload expires after a minute, so a retry must send all parts again. Therefore the parts are committed without
     the request's Idempotency-Key.

@@ -68,7 +68,7 @@ def _place_text(place: FlowPlace) -> str:
 
 
 def _read_place(request: web.Request) -> FlowPlace | None:
-    """Return the place after which the page begins. None: it is the first page."""
+    """Return the pagination cursor from ?after=, or None if the request is for the first page."""
     text = request.query.get("after")
     if text is None:
         return None
@@ -79,7 +79,7 @@ def _read_place(request: web.Request) -> FlowPlace | None:
 
 
 def _read_states(request: web.Request) -> frozenset[str]:
-    """Return the wanted states. Empty: any."""
+    """Return the flow states that ?state= selects. An empty set means all states."""
     given = [word.strip() for word in request.query.get("state", "").split(",") if word.strip()]
     states = [state.value for state in FlowState]
     for word in given:
@@ -105,7 +105,7 @@ def _uids_of(state: ClusterState, key: str) -> list[str]:
 def _choose(
     state: ClusterState, places: Iterable[FlowPlace], job: str, since_ms: int, states: frozenset[str], limit: int
 ) -> Iterator[tuple[FlowPlace, dict[str, Any]] | None]:
-    """Yield up to `limit` flows that match. Yield None for each other flow, so that a long search can pause."""
+    """Yield up to `limit` flows that match. Yield None for other flows, so that the caller can let other tasks run."""
     for place in places:
         known = find_flow(state, place.flow_id)
         row = flow_view(state, known) if known is not None and _is_wanted(known, job, since_ms) else None
@@ -166,7 +166,7 @@ async def cancel_flow(request: web.Request) -> web.Response:
 
 
 def _response_after(request: web.Request, flow_id: str) -> web.Response:
-    """Return the flow after a change. If the change ended the flow of a deleted job, only the id is left."""
+    """Respond with the changed flow. If the change ended the flow of a deleted job, the response has only the id."""
     state = node_of(request).state
     known = find_flow(state, flow_id)
     return json_response({"id": flow_id} if known is None else flow_view(state, known), status=202)

@@ -50,9 +50,9 @@ INCIDENTS_MAX: Final = 1_000
 async def list_history(request: web.Request) -> web.Response:
     """List the runs that have not ended, and then the runs that ended after ?since=, the newest first.
 
-    ?state= selects one or more states, separated by commas. ?job= selects one job, and ?node= one node. `missing` says
-    what the answer may lack. If more than `limit` runs have ended, the response has `next`. Give it as `after` to get
-    the next page.
+    ?state= selects one or more states, separated by commas. ?job= selects one job, and ?node= one node. `missing` lists
+    the periods for which the response may lack runs. If more than `limit` runs have ended, the response has `next`.
+    Give it as `after` to get the next page.
     """
     states, after = _read_states(request), _read_place(request)
     limit = query_integer(request, "limit", 100, low=1, high=1_000)
@@ -107,7 +107,7 @@ async def report(request: web.Request) -> web.Response:
     """Report what has happened since an instant: counts and troubles, with commands that help.
 
     `troubles` has failed and missed slots, runs that wait for a node, long runs, lost nodes, and other open problems.
-    `wrong` is true if one of these troubles needs attention. Slots that were run again with success are left out.
+    `wrong` is true if one of these troubles needs attention. Slots that were rerun successfully are left out.
     """
     await fresh_state(request)
     return json_response(await report_since(node_of(request), query_since_ms(request), now_ms(request)))
@@ -134,7 +134,7 @@ def _read_states(request: web.Request) -> frozenset[RunState]:
 
 
 def _read_place(request: web.Request) -> Place | None:
-    """Return the place after which the page begins. None: it is the first page."""
+    """Return the pagination cursor from ?after=, or None if the request is for the first page."""
     text = request.query.get("after")
     if text is None:
         return None

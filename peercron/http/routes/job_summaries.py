@@ -56,7 +56,7 @@ def summary_of(state: ClusterState, job: Job, now_ms: int) -> dict[str, Any]:
     definition, entries = job.definition, state.ledger.get(job.uid, ())
     live = [state.runs[run_id] for run_id in state.live_runs.get(job.uid, ())]
     last = unpack_entry(job.uid, entries[-1]) if entries else None
-    # The leader computes the next slot. If the job needs no leader, it is computed here.
+    # The leader computes the next slot of most jobs. For a job that runs without a leader, compute the slot here.
     needs_leader = not is_leaderless(definition)
     upcoming = state.cursors[job.uid].next_ms if needs_leader else next_slot(definition.trigger, now_ms, job.uid)
     when = {key: value for key, value in render_trigger(definition.trigger).items() if key in WHEN}

@@ -59,9 +59,9 @@ from peercron.jobspec import JobSpec, read_job, read_params, render_job
 #: Path of one job. Names contain no colon, because it separates the name from an action like `:run`.
 JOB = "/v1/jobs/{name:[^/:]+}"
 NEXT_SLOTS_MAX = 100
-#: Duration of a pause that only `resume` ends.
+#: Stands for a pause without a duration, which lasts until the job is resumed.
 _NO_END = -1
-#: Since this feature level, the state records who paused a job.
+#: Lowest feature level at which the state records who paused a job.
 PAUSED_BY_LEVEL = 3
 JOBS_LISTED = 1_000
 JOBS_LISTED_MAX = 10_000
@@ -90,8 +90,8 @@ def find_job(state: ClusterState, key: str) -> Job:
 async def list_jobs(request: web.Request) -> web.Response:
     """List the jobs in the order in which they were created. ?namespace=, ?owner= and ?tag= select among them.
 
-    If there are more jobs than `limit`, the response has `next`. Give it as `after` to get the next page. No job is
-    listed twice or left out if others are created or deleted meanwhile.
+    If there are more jobs than `limit`, the response has `next`. Give it as `after` to get the next page. Creating or
+    deleting jobs between two requests does not make the pages repeat or skip other jobs.
     """
     node, after = node_of(request), request.query.get("after")
     limit = query_integer(request, "limit", JOBS_LISTED, low=1, high=JOBS_LISTED_MAX)
@@ -126,9 +126,9 @@ async def get_job(request: web.Request) -> web.Response:
 
 
 def _job_view_in_words(request: web.Request, job: Job) -> dict[str, Any]:
-    """Return the JSON of a job with its schedule in words.
+    """Return the JSON of a job with `in_words`, a plain-English description of its schedule.
 
-    Lists of jobs leave the words out, because making them takes as long as making the rest.
+    Lists of jobs omit `in_words`, because it would double the time needed to build the JSON.
     """
     in_words = trigger_in_words(job.definition.trigger, job.uid)
     return _job_view_with_next_slot(request, job) | ({"in_words": in_words} if in_words else {})
@@ -137,7 +137,7 @@ def _job_view_in_words(request: web.Request, job: Job) -> dict[str, Any]:
 def _job_view_with_next_slot(request: web.Request, job: Job) -> dict[str, Any]:
     """Return the JSON of a job with its next slot.
 
-    The leader does not compute the next slot of a job that needs no leader, so this node does it by its own clock.
+    For a job that runs without a leader, the state has no next slot, so this node computes it from its own clock.
     """
     view = job_view(node_of(request).state, job)
     if is_leaderless(job.definition) and not job.paused:
@@ -163,7 +163,7 @@ async def explain_job(request: web.Request) -> web.Response:
 
 
 async def create_job(request: web.Request) -> web.Response:
-    """Create a job from a definition as in jobs.toml. Error conflict: the name is taken."""
+    """Create a job from a definition as in jobs.toml. Fails with `conflict` if the name is taken."""
     spec = read_job(await json_body(request))
     return await _put_job(request, spec, revision=0, status=201)
 

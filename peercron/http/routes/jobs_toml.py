@@ -44,7 +44,7 @@ FILE_BYTES_MAX = 32 * 1024 * 1024
 
 
 async def plan(request: web.Request) -> web.Response:
-    """Show what `apply` would do with the same body, without changing anything. The errors are those of `apply`."""
+    """Show what `apply` would do with the same body, without changing anything. Reports the same errors as `apply`."""
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, prune = await _read_document(request)
     state, command = await fresh_state(request), _apply_command(document, prune)
@@ -70,7 +70,10 @@ def _apply_command(document: JobsDocument, prune: bool) -> ApplyJobs:
 
 
 def seed_command(path: Path) -> ApplyJobs:
-    """Return the command for --seed: it creates the jobs of a file if the cluster has no jobs. Raises ConfigError."""
+    """Return the command for --seed, which creates the jobs of a file if the cluster has no jobs.
+
+    Raises ConfigError if the file is invalid.
+    """
     jobs = open_jobs_file(str(path))
     try:
         document = read_document(jobs.document)
@@ -144,7 +147,7 @@ async def _body(request: web.Request) -> Any:
 async def _changes(
     request: web.Request, state: ClusterState, document: JobsDocument, prune: bool
 ) -> list[dict[str, Any]]:
-    """Return the change of each job. The first PREVIEWS_MAX new or changed jobs also have their schedule in words."""
+    """Return how the file changes each job. The first PREVIEWS_MAX new or changed jobs also get a schedule preview."""
     changes = await list_cooperatively(_differences(state, document, prune))
     specs, now_ms = {spec.key: spec.definition for spec in document.specs}, request.app[CLOCK].wall_ms()
     changed = [change for change in changes if change["action"] in ("create", "update")]
@@ -165,7 +168,7 @@ def _differences(state: ClusterState, document: JobsDocument, prune: bool) -> It
 
 
 def _difference(job: Job, spec: JobSpec) -> dict[str, Any]:
-    """Return the change of an existing job: its action, and the old and new value of each changed key.
+    """Return how `spec` changes an existing job: the action, and the old and new value of each changed key.
 
     A value is None if the key is missing.
     """

@@ -109,11 +109,11 @@ def _claim_view(claim: Claim) -> dict[str, Any]:
 
 
 async def acquire(request: web.Request) -> web.Response:
-    """Acquire a lock. With `wait`, wait for the lock at most that long. It is granted in the order of the requests.
+    """Acquire a lock. With `wait`, wait for the lock at most that long. Waiters get it in the order of their requests.
 
     The response has the fencing token and `expires_in`: the lifetime in seconds, counted from when the request was
-    SENT. A client that counts from then on, with a monotonic clock, stops before another client can hold the lock. If
-    `expires_in` is null, the lock ends with its client session or its run.
+    SENT. Measure this time with a monotonic clock and stop working when it is over. You then stop before another client
+    can hold the lock. If `expires_in` is null, the lock ends with its client session or its run.
 
     A client can send its request again with the same `request` (or Idempotency-Key), to any node. It then gets the same
     grant, or keeps its place in the queue. With `run` and `attempt`, the lock ends with that attempt. This needs the
@@ -162,7 +162,7 @@ async def _read_lock_request(request: web.Request) -> LockRequest:
 async def renew(request: web.Request) -> web.Response:
     """Renew a lock. Its lifetime starts again at the moment when the client sent the request.
 
-    Error stale_token: the lock was lost.
+    Fails with `stale_token` if the lock was lost.
     """
     token = await _read_token(request)
     node, key = node_of(request), path_key(request)
@@ -177,7 +177,10 @@ async def renew(request: web.Request) -> web.Response:
 
 
 async def release(request: web.Request) -> web.Response:
-    """Release a lock; the next waiter gets it. Error stale_token: the token does not hold the lock, nothing changed."""
+    """Release a lock; the next waiter gets it.
+
+    Fails with `stale_token`, and changes nothing, if the token does not hold the lock.
+    """
     token, node = await _read_token(request), node_of(request)
     command, once = (
         ReleaseLock(request.match_info["namespace"], request.match_info["name"], token),
@@ -192,8 +195,8 @@ async def release(request: web.Request) -> web.Response:
 def is_accepted(node: NodePort, command: ReleaseLock) -> bool:
     """Return whether this release is sure to succeed, unless the leader changes.
 
-    True: the client need not wait for the commit, because its next commands will be applied after the release. Only the
-    leader can know this, because its log sets the order of commands.
+    If so, the client need not wait for the commit, because its next commands will be applied after the release. Only
+    the leader can know this, because its log sets the order of commands.
     """
     grant = node.state.lock_grants.get(f"{command.namespace}/{command.name}", {}).get(command.token)
     return grant is not None and not grant.free_ms and node.leader() == node.name
@@ -209,8 +212,9 @@ async def _read_token(request: web.Request) -> int:
 async def fence(request: web.Request) -> web.Response:
     """Check whether ?token= is stale, which means that it does not hold the lock now.
 
-    This is for services that lock holders write to. `current` is the newest token that holds the lock, or null. A
-    service that remembers the largest token it has seen and rejects smaller ones does not need this call.
+    A service can call this before it accepts a write from a lock holder. `current` is the newest token that holds the
+    lock, or null. A service that remembers the largest token it has seen and rejects smaller ones does not need this
+    call.
     """
     key = with_namespace(request.match_info["name"])
     namespace, _, name = key.partition("/")

@@ -35,8 +35,9 @@ TEXT_LENGTH_MAX: Final = 500
 async def search_logs(request: web.Request) -> web.Response:
     """Find the lines that contain ?text= in the outputs that the nodes have kept. The text is not a pattern.
 
-    ?job= selects jobs, such as `etl-*`. Outputs of lost nodes are found in their copies. `unsearched` lists the
-    online nodes whose outputs could not be searched. `more` is true if there are more lines than `limit`.
+    ?job= selects jobs, such as `etl-*`. For a lost node, the copies of its outputs on other nodes are searched.
+    `unsearched` lists the online nodes whose outputs could not be searched. `more` is true if there are more lines than
+    `limit`.
     """
     text = request.query.get("text", "")
     if not 0 < len(text) <= TEXT_LENGTH_MAX or "\n" in text:
@@ -55,8 +56,8 @@ async def search_logs(request: web.Request) -> web.Response:
         else:
             lines += answer["lines"]
             more = more or answer["more"]
-    # The state forgets which node ran an old attempt. So copies of the outputs of old attempts are searched, too. Drop
-    # the lines of a copy if the node that ran the attempt has sent the same lines.
+    # The state forgets which node ran an old attempt, so both its original output and the copies are searched. A line
+    # may therefore be found twice: keep the one from the original.
     originals = {(line["run"], line["line"]) for line in lines if line["node"]}
     lines = [line for line in lines if line["node"] or (line["run"], line["line"]) not in originals]
     lines.sort(key=lambda line: line["scheduled_for"], reverse=True)
@@ -95,7 +96,7 @@ def _job_of(state: ClusterState, run_id: str) -> str:
 
 
 def _member_of(state: ClusterState, run_id: str, token: int) -> str:
-    """Return the id of the member that ran an attempt. Empty: the state does not know it any more."""
+    """Return the id of the member that ran an attempt, or "" if the state no longer records it."""
     run = find_run(state, run_id)
     if run is not None:
         return next((attempt.member for attempt in run.tries if attempt.token == token), "")
@@ -118,7 +119,7 @@ def _view(state: ClusterState, match: Match, ran_on: str) -> dict[str, Any]:
 
 
 async def _ask(request: web.Request, node: NodePort, member: Member) -> dict[str, Any] | None:
-    """Let another node search its outputs. None: the request failed."""
+    """Ask another node to search its outputs. Return its response, or None if the request failed."""
     certificates = request.app[CERTIFICATES]
     credentials = {name: request.headers[name] for name in ("Authorization",) if name in request.headers}
     try:

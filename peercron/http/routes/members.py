@@ -118,7 +118,7 @@ def _unknown_member(state: ClusterState, word: str) -> Refused:
 
 
 def _member_views(node: NodePort) -> list[dict[str, Any]]:
-    """Return the JSON of all members: what the replicated state knows, updated with what this node measures."""
+    """Return the JSON of all members: their rows in the replicated state, merged with this node's live status."""
     state = node.state
     known = {id_: json_rows.member_view(state, row) for id_, row in state.members.items()}
     measured = node.status().get("members", ())

@@ -1,6 +1,6 @@
 """Route of the metrics, in the formats of Prometheus and OpenMetrics, and the metrics of HTTP itself.
 
-The cost of reading the numbers hardly depends on how many jobs, runs or items there are. The text is made in a thread.
+Collecting the values takes about the same time for any number of jobs, runs or items. They are encoded in a thread.
 The route needs no quorum, so a node that is cut off can still be monitored.
 """
 
@@ -86,7 +86,7 @@ class MetricsRegistry(Collector):
         ]
 
     async def text(self, metrics: list[Metric], accept: str) -> tuple[bytes, str]:
-        """Return these metrics and those of HTTP as text, and the content type that the Accept header selects."""
+        """Encode `metrics` and the HTTP metrics in the format that `accept` selects. Return (text, content type)."""
         self._metrics = [*metrics, *self.http_metrics()]
         encode, content_type = choose_encoder(accept)
         return await asyncio.to_thread(encode, self._registry), content_type

@@ -25,8 +25,8 @@ from peercron.http.routes.run_logs import FORWARDED
 PATH: Final = "/v1/modules:reload"
 #: How long a node may take to import its modules and to apply their jobs.
 RELOAD_S: Final = 90.0
-#: How much longer than RELOAD_S this node waits for the answer of another one. So the other node can still report that
-#: its import took too long.
+#: Extra time, on top of RELOAD_S, that this node waits for another node's response. It lets the other node report that
+#: its import timed out.
 ANSWER_S: Final = 5.0
 
 
@@ -67,7 +67,7 @@ async def _reload_here(node: NodePort) -> dict[str, Any]:
 
 
 async def _reload_there(request: web.Request, member: Member) -> dict[str, Any]:
-    """Let another node import its modules again."""
+    """Ask another node to import its modules again, and return its result."""
     node, name, certificates = node_of(request), member.info.name, request.app[CERTIFICATES]
     if not member.open:
         return _failure(name, "the node is offline; it imports its modules when it starts")

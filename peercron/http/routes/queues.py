@@ -138,8 +138,9 @@ async def delete_queue(request: web.Request) -> web.Response:
 async def put_item(request: web.Request) -> web.Response:
     """Put an item into a queue: `payload` (any JSON) or `payload_base64` (bytes). The response has the item's id.
 
-    Nothing is put while the queue has an item with the same `key`, and for a while after that item was acked or became
-    a dead letter. The response then has status 200, not 201, and the id of the earlier item.
+    `key` prevents duplicates: the item is not added if the queue has an item with the same key. The key stays in use
+    for a while after that item was acked or became a dead letter. For a duplicate, the response has status 200 instead
+    of 201, and the id of the earlier item.
     """
     fields = await read_fields(request, "payload", "payload_base64", "key", "priority", "delay", "group")
     payload, is_binary = _payload(fields.values)
@@ -220,7 +221,7 @@ async def get_item(request: web.Request) -> web.Response:
 
 
 async def receive(request: web.Request) -> web.Response:
-    """Receive up to `max` items, and wait up to `wait` for the first one. Without an item the token is null.
+    """Receive up to `max` items, and wait up to `wait` for the first one. If none arrives, the token is null.
 
     The response has the token of the delivery. Use it to ack, nack or extend the items within `expires_in` seconds;
     after that they are delivered again. Items of one group are delivered one at a time, in order.
@@ -285,7 +286,7 @@ class _DeliveryItems:
     """The items that a client wants to ack, nack or extend."""
 
     token: int
-    #: Ids. Empty: all items of the delivery.
+    #: Ids of the items. An empty tuple means all items of the delivery.
     items: tuple[int, ...]
     #: All fields of the request body.
     fields: BodyFields

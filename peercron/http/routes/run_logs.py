@@ -42,8 +42,8 @@ FORWARDED = "Peercron-Forwarded"
 #: Response header that says where the text comes from: from the "file", or from the "tail" in the replicated state.
 LOG_SOURCE = "Peercron-Log"
 CHUNK_BYTES = 64 * 1024
-#: Maximum number of nodes that are asked for a copy of an output. If only the history knows the run, all nodes are
-#: asked.
+#: Maximum number of nodes that are asked for a copy of an output. The limit does not apply to old runs that exist only
+#: in the history: for those, all online nodes are asked.
 KEEPERS_ASKED_MAX = 4
 #: How often a followed file is checked for new output.
 FOLLOW_INTERVAL_S = 0.2
@@ -97,7 +97,7 @@ async def run_log(request: web.Request) -> web.StreamResponse:
 
 
 async def _send_old_log(request: web.Request, node: NodePort, offset: int) -> web.StreamResponse:
-    """Send the output of a run that only the history knows: from a file here, or else from another node."""
+    """Send the output of an old run that exists only in the history, from a local file or else from another node."""
     run_id, number = request.match_info["id"], query_integer(request, "attempt", 0)
     row = await find_old_run(node, run_id)
     if row is None:
@@ -117,7 +117,7 @@ async def _send_old_log(request: web.Request, node: NodePort, offset: int) -> we
 
 
 def _output_path(request: web.Request, run: Run, token: int) -> Path | None:
-    """Return the output file of an attempt, or a copy of it from this node or the archive. None: there is neither.
+    """Return the path of an attempt's output file, or of a copy on this node or in the archive. None if none exists.
 
     `http.background.output_sender` makes the copies.
     """
@@ -143,7 +143,10 @@ def _marked_tail(attempt: Attempt, missing: Missing) -> str:
 
 
 async def _find_attempt(request: web.Request, node: NodePort, run: Run) -> Attempt | None:
-    """Return the requested attempt. With `follow`, wait for the first one if necessary. None: there is no attempt."""
+    """Return the requested attempt. Return None if the run has no attempt.
+
+    With ?follow=1, wait for the first attempt if the run has not started yet.
+    """
     number = query_integer(request, "attempt", 0)
     while (
         not run.attempts and run.finished_ms is None and query_flag(request, "follow") and not is_disconnected(request)
@@ -173,7 +176,7 @@ async def _read_output(
     """
     node = node_of(request)
     while True:
-        # First check whether the attempt is live, and only then read its output. So its last output is never missed.
+        # Check whether the attempt is live before reading. In the other order, its last output could be missed.
         is_live = follow and _is_live(node.state, run.id, attempt)
         path = _output_path(request, run, attempt.token)
         while chunk := await asyncio.to_thread(_read_chunk, path, offset):
@@ -198,7 +201,7 @@ async def _read_file(path: Path, offset: int) -> AsyncIterator[bytes]:
 
 
 def _read_chunk(path: Path | None, offset: int) -> bytes:
-    """Return the next bytes of an output. Empty: there are no more.
+    """Return the next bytes of an output, or b"" at its end.
 
     Raises:
         FileNotFoundError: the output was removed while it was being sent.
@@ -232,9 +235,9 @@ async def _send(request: web.Request, chunks: AsyncIterator[bytes], source: str)
 
 
 async def _forward(request: web.Request, node: NodePort, attempt: Attempt) -> web.StreamResponse | None:
-    """Return the response of the node that ran the attempt. Raises NoAnswer.
+    """Forward the request to the node that ran the attempt, and return its response. Raises NoAnswer if this fails.
 
-    None: this node must answer. It ran the attempt, or another node has forwarded the request to it.
+    Returns None if this node must answer itself, because it ran the attempt or the request was already forwarded.
     """
     if FORWARDED in request.headers:
         return None
@@ -249,7 +252,7 @@ async def _forward(request: web.Request, node: NodePort, attempt: Attempt) -> we
 async def _forward_to_keeper(
     request: web.Request, node: NodePort, run: Run, attempt: Attempt
 ) -> web.StreamResponse | None:
-    """Return the response of a node that has a copy of the output. None: no copy is needed, or no node has one."""
+    """Return the response of a node that has a copy of the output, or None if no copy is needed or none is found."""
     if _output_path(request, run, attempt.token) or _is_live(node.state, run.id, attempt):
         return None
     is_cut = split_tail(attempt.output_tail)[0] or attempt.state is AttemptState.LOST
@@ -265,7 +268,7 @@ async def _request_log(
 ) -> web.StreamResponse:
     """Ask another node for the log, and return its response. Raises NoAnswer if this fails.
 
-    If `accept_tail` is False, it also fails if the other node has kept only the end of the output.
+    Unless `accept_tail` is set, NoAnswer is also raised if the other node has kept only the end of the output.
     """
     url = url_of(node, member, f"/v1/runs/{quote(request.match_info['id'], safe='')}/log")
     # Forward the client's own token, so that the other node checks the permissions itself.

@@ -39,7 +39,7 @@ from peercron.http.request_parameters import (
 from peercron.http.response import blocking_response, json_response, list_cooperatively
 from peercron.http.routes.run_logs import LOG_PARAMETERS, run_log
 
-#: A run, and its place in the list of all runs. In a list of one job's runs, the place is None.
+#: (pagination cursor, run). The cursor is None when the runs of one job are listed, because that list has no pages.
 Listed = tuple[run_queries.Place | None, Run]
 _PLACE = re.compile(r"(-1|[0-9]{1,15})~([0-9]{1,15})~(.{1,99})")
 
@@ -47,8 +47,8 @@ _PLACE = re.compile(r"(-1|[0-9]{1,15})~([0-9]{1,15})~(.{1,99})")
 async def list_runs(request: web.Request) -> web.Response:
     """List live and recent runs, the newest first. ?job= selects one job, and ?state= one state.
 
-    If there are more runs than `limit`, the response has `next`. Give it as `after` to get the next page. The runs of
-    one job have no pages, because few of them are kept.
+    If there are more runs than `limit`, the response has `next`. Give it as `after` to get the next page. With ?job=,
+    the list is not paginated, because few runs are kept for each job.
     """
     node = node_of(request)
     limit = query_integer(request, "limit", 100, low=1, high=1_000)
@@ -76,7 +76,7 @@ async def list_runs(request: web.Request) -> web.Response:
 
 
 def _read_place(request: web.Request) -> run_queries.Place | None:
-    """Return the place after which the page begins. None: it is the first page."""
+    """Return the pagination cursor from ?after=, or None if the request is for the first page."""
     text = request.query.get("after")
     if text is None:
         return None
@@ -94,7 +94,7 @@ def _runs_of(state: ClusterState, key: str) -> list[Run]:
 
 
 def _choose(runs: Iterator[Listed], run_state: str | None, limit: int) -> Iterator[Listed | None]:
-    """Yield up to `limit` runs in this state. Yield None for runs in other states, so that a long search can pause."""
+    """Yield up to `limit` runs in this state. Yield None for other runs, so the caller can let other tasks run."""
     for row in runs:
         matches = run_state in (None, row[1].state)
         yield row if matches else None

@@ -1,4 +1,4 @@
-"""Routes of the shared state: keys with a value each."""
+"""Routes of the shared state: a key-value store."""
 
 from __future__ import annotations
 
@@ -105,7 +105,10 @@ async def put_key(request: web.Request) -> web.Response:
 
 
 async def cas_key(request: web.Request) -> web.Response:
-    """Compare and set: write the value only if the key has revision `if_revision`. 0: only if it does not exist."""
+    """Compare and set: write the value only if the key has revision `if_revision`.
+
+    With `if_revision` 0, the key must not exist.
+    """
     namespace, name = _namespace_and_key(request)
     fields = await read_fields(request, "if_revision", "value", "ttl")
     if "value" not in fields.values:

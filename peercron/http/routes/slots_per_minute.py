@@ -28,7 +28,7 @@ JOBS_NAMED: Final = 5
 
 
 async def upcoming_slots(request: web.Request) -> web.Response:
-    """Count the slots in the next ?hours, minute by minute. Slots of paused jobs and on excluded days do not count.
+    """Count the slots in the next ?hours, minute by minute. Paused jobs and excluded days are left out.
 
     `until` is the end of the period that the response covers. A period with very many slots is cut short. If the first
     minute alone has too many, only its first slots are counted.

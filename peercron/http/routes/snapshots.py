@@ -70,7 +70,7 @@ def _header(node: NodePort, state: ClusterState, now_ms: int) -> Header:
 
 
 def _file(header: Header, blocks: Iterator[bytes]) -> Iterator[bytes]:
-    """Yield the bytes of the file. An empty piece marks a point where the sender may let other tasks run."""
+    """Yield the bytes of the snapshot file. An empty piece marks a point where the sender may let other tasks run."""
     writer = SnapshotFileWriter()
     yield writer.begin(header)
     for block in blocks:
@@ -120,7 +120,7 @@ async def restore(request: web.Request) -> web.Response:
 
 @contextmanager
 def _limited(request: web.Request, action: str) -> Iterator[None]:
-    """Count an action while it is in progress. Raises Busy if there are too many."""
+    """Count a save or restore while it is in progress. Raises Busy if the limit in AT_ONCE is already reached."""
     in_progress = request.app[IN_PROGRESS]
     if in_progress[action] >= AT_ONCE[action]:
         running = counted(in_progress[action], action)

@@ -30,7 +30,7 @@ async def pause(request: web.Request) -> web.Response:
 
 
 async def resume(request: web.Request) -> web.Response:
-    """Resume the schedules of all jobs, except those that were paused one by one."""
+    """Resume the schedules of all jobs, except the jobs that were paused individually."""
     await read_fields(request)
     await commit(request, ResumeCluster())
     return json_response(node_of(request).status())
@@ -46,7 +46,7 @@ async def digest(request: web.Request) -> web.Response:
 
 
 async def livez(request: web.Request) -> web.Response:
-    """Check whether the node process works; 503: restart it. Does not depend on the quorum or the leader."""
+    """Check whether the node process works. Restart it on status 503. Does not depend on the quorum or the leader."""
     is_alive = node_of(request).alive()
     query_flag(request, "verbose")  # only rejects invalid values, because there are no further checks to list
     text = "ok\n" if is_alive else "the consensus has stopped; see /readyz for the reason\n"

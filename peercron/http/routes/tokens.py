@@ -38,9 +38,9 @@ async def create_token(request: web.Request) -> web.Response:
     To keep the token out of this response too, create it yourself (pcr_ and 40 random hexadecimal digits) and send its
     SHA-256 as `digest`.
 
-    The first token of a cluster must be created like this, except with a root credential, which is made from the
-    cluster's secret. Also send the first token itself in the header `Authorization`. This proves that you have it: as
-    soon as it exists, the cluster rejects requests without a token.
+    You must create the first token of a cluster in this way, and also send the token itself in the header
+    `Authorization`. This proves that you have the token and will not be locked out once the cluster requires one.
+    Neither step is needed if you use a root credential, which is made from the cluster's secret.
     """
     command, token = _create_command(await read_fields(request, "name", "scopes", "expires", "digest"))
     if not node_of(request).access().required and not _is_shown(request, command.digest) and not is_root(request):

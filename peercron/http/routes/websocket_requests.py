@@ -70,8 +70,8 @@ class FrameConnection:
         self._acquire_route, self._writes = acquire_route(request.app), DirectWrites(request)
         #: Id of a pending request -> the task that answers it.
         self._pending: dict[int, asyncio.Task[None]] = {}
-        #: Id -> pending request that `DirectWrites` does not carry out. It may wait, for example for a lock. So it must
-        #: learn when the client disconnects.
+        #: Id -> pending request, except those that `DirectWrites` carries out. These requests may wait, for example for
+        #: a lock, so they must be told when the client disconnects.
         self._inner: dict[int, InnerRequest] = {}
         self._pending_bytes = 0
         self._responses: list[ResponseFrame] = []
@@ -129,7 +129,7 @@ class FrameConnection:
             self._pending_bytes += len(frame.body)
 
     def _refusal(self, frame: RequestFrame) -> PeercronError | None:
-        """Return the reason to refuse this request. None: carry the request out."""
+        """Return the error with which to refuse this request, or None if the request can be carried out."""
         if self._is_stopping:
             return NoLeader("this node is stopping")
         if frame.id in self._pending:
@@ -148,7 +148,7 @@ class FrameConnection:
     async def _answer(self, frame: RequestFrame, inner: InnerRequest, names: dict[str, str] | None) -> None:
         """Answer a request that does not use `DirectWrites`.
 
-        `names`: the path parameters for `acquire_directly`. None: the request is answered by its route.
+        `names` has the path parameters for `acquire_directly`. If it is None, the request goes through normal routing.
         """
         try:
             responding = (

@@ -51,7 +51,7 @@ async def job_history(request: web.Request) -> web.Response:
 
 
 def _change(weeks: list[Week]) -> float | None:
-    """Return by what share the median duration has grown from the oldest week to the newest one. None: unknown.
+    """Return the relative growth of the median duration from the oldest week to the newest one, or None if unknown.
 
     `weeks`: the newest week comes first. Weeks without a median are ignored.
 
