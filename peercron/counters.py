@@ -21,7 +21,7 @@ class Counters:
     #: How long each write to the log took, including the sync to disk. Each turn of the consensus loop writes at most
     #: once.
     flush_s: Histogram = field(default_factory=lambda: Histogram(FLUSH_S))
-    #: How late the event loop ran the timer of the consensus.
+    #: Event loop lag: how late the timer of the consensus loop fired.
     lag_s: Histogram = field(default_factory=lambda: Histogram(LAG_S))
     #: Proposals of this node by outcome, and the time from a proposal to its outcome.
     proposals: Counter[str] = field(default_factory=Counter)
@@ -49,7 +49,7 @@ class Gauges:
     pending: int = 0
     #: Peer -> its clock minus the clock of this node, in ms.
     offsets_ms: dict[str, float] = field(default_factory=dict)
-    #: The clock of this node minus the median of all clocks, in ms. With fewer than three clocks: 0.
+    #: The clock of this node minus the median of all clocks, in ms. It is 0 if fewer than three clocks are known.
     deviation_ms: int = 0
     #: When the next planned command is due, in UTC milliseconds. None: no command is planned, or this node does not
     #: lead.

@@ -24,7 +24,7 @@ OWN_SECRET_BYTES: Final = 32
 #: A session number is the number of sessions so far, times SESSION_STEP, plus a random part. So two processes that
 #: start from copies of one directory almost certainly have different numbers.
 SESSION_STEP: Final = 1_000_000
-#: The file that says why this directory must not be used any more.
+#: If a file with this name exists, the directory must not be used any more. The file contains the reason.
 RETIRED: Final = "retired"
 #: File with a random id, which the kernel creates at each boot.
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
@@ -46,8 +46,8 @@ class Identity:
     cluster: str
     #: The member's id, which never changes. A founder's id is its first address, a later member's id is random.
     member: str
-    #: A random id that is created with the directory. If a founder comes back with a wiped directory, this id has
-    #: changed.
+    #: A random id that is created with the directory. A founder that comes back with a wiped directory has the same
+    #: `member` id, but a new incarnation.
     incarnation: str
     #: Address at which the other members reach this one. May change at a restart.
     address: str
@@ -154,7 +154,7 @@ class DataDir:
         return founder
 
     def newcomer(self, address: str, fresh: Callable[[], str]) -> Identity:
-        """Return the identity with which this node asks to join a cluster. It is durable: a retry uses the same id."""
+        """Return the identity with which this node asks to join a cluster. It is saved, so a retry has the same id."""
         known = self.read()
         if known is None:
             own = fresh()
@@ -174,7 +174,7 @@ class DataDir:
         """Save the identity durably.
 
         Raises:
-            DataDirError: the directory cannot be written. DiskFull, a subclass: the disk is full.
+            DataDirError: the directory cannot be written. If the disk is full, the subclass DiskFull is raised.
         """
         document = {"format": FORMAT, **asdict(identity), "place": self._place()}
         self._store(json.dumps(document, indent=1) + "\n")
@@ -212,8 +212,7 @@ class DataDir:
             raise DataDirError(f"{path} is unreadable: {why}; {REJOIN_ADVICE}") from error
 
     def own_secret(self) -> bytes:
-        """Return the secret of this node, which only users that can read the directory know. Creates it at the first
-        call.
+        """Return this node's secret, creating it on the first call. Only users who can read the directory know it.
 
         Raises:
             DataDirError: the directory cannot be read or written.
@@ -238,7 +237,7 @@ class DataDir:
         self.remove_note("identity.json")
 
     def write_note(self, name: str, text: str) -> None:
-        """Write a small file durably. Raises DataDirError."""
+        """Write a small file durably. Raises DataDirError if that fails."""
         self._store(text, name)
 
     def remove_note(self, name: str) -> None:

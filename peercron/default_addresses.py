@@ -1,6 +1,6 @@
 """Finds the cluster for a program that was given no address.
 
-It is the cluster of the program's own node. A program without a node uses the cluster of the node on this host.
+A program with an embedded node uses that node's cluster. Any other program uses the cluster of the node on this host.
 """
 
 from __future__ import annotations
@@ -35,7 +35,8 @@ def application_addresses() -> tuple[str, ...]:
 def default_addresses() -> tuple[str, ...]:
     """Return the HTTP addresses at which a node of this host may listen.
 
-    Usually this is DEFAULT_ADDRESS. If programs listen on port 8400 only at other addresses, return those.
+    Usually this is DEFAULT_ADDRESS. If port 8400 is bound only to IP addresses other than 127.0.0.1, return those
+    addresses instead.
     """
     hosts = {host for table in ("tcp", "tcp6") for host in _listening_hosts(Path("/proc/net", table))}
     if not hosts or any(host.is_unspecified or str(host) == "127.0.0.1" for host in hosts):

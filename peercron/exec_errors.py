@@ -38,7 +38,7 @@ def explain_exec_error(program: str, path: str, error: OSError | ValueError) -> 
 
 
 def explain_shell_failure(shell: str, code: int, folder: str, path: str) -> str:
-    """Return why the first program of a shell command did not start. Empty: it started, or the reason is unknown.
+    """Return why the first program of a shell command did not start, or "" if it started or the reason is unknown.
 
     `code` is the exit code of the shell. `folder` is where it ran, and `path` its search path. If the interpreter
     of a script is missing, a shell says only `not found`, as it does for a missing script.
@@ -89,7 +89,7 @@ def _hint_at_own_folder(program: str) -> str:
 
 
 def _interpreter(program: str) -> str | None:
-    """Return the interpreter that a script names, or the dynamic loader of a program. None: neither was found."""
+    """Return the interpreter that a script names, or the dynamic loader of a program, or None if neither is found."""
     head = _head(program)
     script = _SCRIPT.match(head)
     return os.fsdecode(script[1]) if script else _loader(head)

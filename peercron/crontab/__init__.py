@@ -1,4 +1,4 @@
-r"""Converts crontabs to jobs. Reads them like cron(8) on Debian, and reports each job that differs from its line.
+r"""Converts crontabs to jobs. Parses them like Debian's cron(8), and reports where a job would behave differently.
 
 >>> report = convert("MAILTO=ops\n*/5 * * * * beat %hello\n", Options(timezone="UTC"))
 >>> [(line.number, line.result.value) for line in report.lines]

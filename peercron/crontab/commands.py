@@ -1,4 +1,4 @@
-"""Turns the command of a crontab line into the task of a job, and lists how the two differ."""
+"""Turns the command of a crontab line into the task of a job, and lists the differences in behaviour."""
 
 from __future__ import annotations
 
@@ -22,20 +22,20 @@ _LEAVES_PROCESSES = re.compile(
     r"(?:nohup|setsid|disown|daemonize|start-stop-daemon|screen\s+-d|tmux\s+new|(?:service\s+|init\.d/)\S+\s+(?:re)?start)\b"
     r"|(?<!&)&\s*\)"
 )
-#: Characters that text processors write instead of plain quotes, dashes and blanks.
+#: Characters that word processors write instead of plain quotes, dashes and spaces.
 _TYPOGRAPHIC = re.compile("[\N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}]|(?:^|\\s)[“”„«‘’‚–—](?=\\S)")
-#: The parts of a shell command. Only parts in a named group can start a process in the background: `&`, and `&>` in
-#: some shells.
+#: Splits a shell command into tokens. The named groups match the tokens that can start a background process: `&` and,
+#: in some shells, `&>`.
 _PARTS = re.compile(
     r"""\\.|'[^']*'|"(?:[^"\\]|\\.)*"|(?<![^\s;&|()])#.*|[<>]&|&&|\|&|(?P<redirection>&>)|(?P<background>&)|."""
 )
-#: Shells in which `&>` redirects all output. For others, such as the sh of Debian, it is an `&` and a `>`.
+#: Shells in which `&>` redirects all output. Other shells, such as Debian's sh, read it as `&` followed by `>`.
 _REDIRECT_ALL = ("bash", "fish", "mksh", "zsh")
 
 
 @dataclass(frozen=True, slots=True)
 class CommandText:
-    #: The command as cron gives it to the shell. Empty: there is none.
+    #: The command as cron passes it to the shell, or "" if the line has no command.
     text: str
     #: The part of the job that says what to run, such as {"shell": "sync"}.
     task: dict[str, Any]
@@ -46,7 +46,7 @@ class CommandText:
 
 
 def command_of(entry: Entry, shell: str) -> CommandText:
-    """Return the task for an entry. `shell`: the setting SHELL, or empty."""
+    """Return the task for an entry. `shell` is the value of SHELL in the crontab, or "" if it is not set."""
     text, stdin = entry.command_and_input
     shell, script, differences = shell or DEFAULT_SHELL, text, []
     like_sh = PurePath(shell).name in _SH_LIKE

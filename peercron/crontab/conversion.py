@@ -46,7 +46,7 @@ class Options:
     user: str = ""
     namespace: str = "default"
     nodes: tuple[str, ...] = ()
-    #: The host that the crontab comes from. Equal lines of two hosts get different job names.
+    #: The host that the crontab comes from. Identical lines from two hosts get different job names.
     host: str = ""
 
 
@@ -65,7 +65,7 @@ class Line:
 @dataclass(frozen=True, slots=True)
 class Report:
     lines: tuple[Line, ...]
-    #: Tables as in jobs.toml.
+    #: The converted jobs, each in the form of a job's table in jobs.toml.
     jobs: tuple[dict[str, Any], ...]
     #: Numbers of the lines that have only a carriage return. Because of such lines, Debian's cron ignores the file.
     empty_windows_lines: tuple[int, ...] = ()
@@ -102,10 +102,10 @@ class _Converter:
     env: dict[str, str] = field(default_factory=dict)
     #: The value of CRON_TZ, which applies to the lines below it.
     timezone: str = ""
-    #: Number of the line whose CRON_TZ is not a known time zone. The time zone of the entries below it is unknown, too.
-    #: 0: there is no such line.
+    #: The line number of the current CRON_TZ setting if it names an unknown time zone, otherwise 0. The entries to
+    #: which such a setting applies cannot be imported.
     wrong_timezone: int = 0
-    #: Job name without an added number -> how many jobs have it so far.
+    #: Job name -> how often it was generated so far. Duplicates get a suffix such as "-2".
     names: dict[str, int] = field(default_factory=dict)
     jobs: list[dict[str, Any]] = field(default_factory=list)
 
@@ -197,7 +197,7 @@ class _Converter:
         return table | {"overlap": "allow"}
 
     def _name(self, entry: Entry) -> str:
-        """Return a name that depends on host, user and line. If a line is repeated, a number is added."""
+        """Derive a job name from the host, the user and the line. Duplicate lines get a suffix such as "-2"."""
         command, options = entry.command.strip(), self.options
         program, _, rest = command.partition(" ")
         words = re.sub(r"[^A-Za-z0-9]+", "-", f"{program.rpartition('/')[2]} {rest}")

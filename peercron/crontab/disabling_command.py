@@ -14,7 +14,7 @@ def disabling_command(
 ) -> str:
     """Return the shell command that disables imported lines in cron.
 
-    Empty for a copy of a system crontab, because the path of the original is not known.
+    Returns "" for a copy of a system crontab, because the path of the original is not known.
 
     Args:
         path: where the crontab is; "-" for standard input.
@@ -42,7 +42,7 @@ def disabling_command(
 
 
 def _comment_out(lines: Sequence[int]) -> str:
-    """Return the quoted script for sed that makes comments of these lines."""
+    """Return the quoted script for sed that comments out these lines."""
     ranges = _ranges(lines)
     return shlex.quote(
         ";".join(f"{first},{last}s/^/#/" if last > first else f"{first}s/^/#/" for first, last in ranges)

@@ -58,9 +58,9 @@ class Entry:
 
     @property
     def command_and_input(self) -> tuple[str, str]:
-        r"""The shell command and its standard input. The first unescaped % separates them; the others are line ends.
+        r"""The shell command and its standard input. The first unescaped % separates them; later ones become newlines.
 
-        In the command, a backslash also escapes a backslash. In the input, it only escapes %.
+        In both parts, \% stands for %. In the command, \\ also stands for one backslash.
 
         >>> Entry(1, "@daily", "", r"date +\%F%a%b").command_and_input
         ('date +%F', 'a\nb\n')
@@ -126,8 +126,8 @@ def _with_carriage_returns(text: str) -> str:
 
     If the text has no newlines, its carriage returns become newlines.
 
-    Debian's `crontab -l` prints a carriage return as the two characters "\r". If every line ends with them, they become
-    a carriage return again.
+    Debian's `crontab -l` prints a carriage return as the two characters "\r". If every line ends with these two
+    characters, they are converted back to a carriage return.
     """
     text = text if "\n" in text else with_newlines(text)
     listed = text.count("\\r\n")
@@ -152,8 +152,8 @@ def _read_line(number: int, line: str, *, system: bool, carriage_return: bool) -
 
 def _setting(number: int, found: re.Match[str]) -> Setting:
     quoted = found["double"] if found["double"] is not None else found["single"]
-    # Cron removes blanks at the end of a value, even inside its quotes. If the rest is in quotes again, as in "'a'",
-    # cron removes these too.
+    # Cron removes blanks at the end of a value, even inside its quotes. If the value has a second pair of quotes, as in
+    # "'a'", cron removes that pair too.
     value = (found["plain"] or "" if quoted is None else quoted).rstrip()
     if len(value) >= 2 and value[0] == value[-1] and value[0] in "\"'":
         value = value[1:-1]

@@ -30,7 +30,8 @@ def host_timezone(environment: Mapping[str, str], root: Path = Path("/")) -> Hos
     """Return the time zone of this host, which cron uses.
 
     If /etc/localtime is a link, the link names the zone. If it is a copy, the name comes from /etc/timezone or from the
-    zone with the same content. If it is UTC or missing, as in many containers, the variable TZ can name another zone.
+    zone with the same content. If /etc/localtime is UTC or missing, as in many containers, the variable TZ overrides
+    it.
 
     Raises ConfigError if the zone cannot be determined, or if TZ and /etc/localtime contradict each other.
     """
@@ -48,7 +49,7 @@ def host_timezone(environment: Mapping[str, str], root: Path = Path("/")) -> Hos
 
 
 def timezone_of_variable(environment: Mapping[str, str]) -> str | None:
-    """Return the name of the zone in the variable TZ, which may hold the path of a file. None: TZ names no zone."""
+    """Return the name of the zone in the variable TZ, or None if TZ names no known zone. TZ may also be a file path."""
     name = _plain(environment.get("TZ", "").removeprefix(":").rpartition(f"/{_ZONEINFO}/")[2])
     return name if zone_named(name) is not None else None
 
@@ -75,8 +76,8 @@ def _of_localtime(root: Path) -> HostTimezone:
 def _name_of_copy(root: Path, content: bytes, zone: ZoneInfo) -> str | None:
     """Return the name of the zone that /etc/localtime is a copy of.
 
-    The zone in /etc/timezone comes first, if it has the same offsets. Then come zones whose file is the same, and
-    finally zones with the same offsets.
+    Prefers the zone named in /etc/timezone, if it has the same UTC offsets as /etc/localtime. Otherwise looks for a
+    zone with an identical file, and then for any zone with the same offsets. Returns None if no zone matches.
     """
     named = _plain(_first_line(root / "etc/timezone"))
     if _equal(zone, named):
@@ -97,7 +98,7 @@ def _equal(zone: ZoneInfo, name: str) -> bool:
 
 
 def _plain(name: str) -> str:
-    """Return the name without the folder of a variant (posix/, right/). Other names of UTC become UTC."""
+    """Strip the prefixes posix/ and right/ from a zone name. Aliases of UTC, such as Etc/UTC, become "UTC"."""
     name = name.removeprefix("posix/").removeprefix("right/")
     return "UTC" if name in _UTC_NAMES else name
 

@@ -1,8 +1,8 @@
 """Finds out whether a crontab belongs to the system or to one user. In a system crontab, each command has a user.
 
 A path such as /etc/cron.d/php shows the kind. For other paths, the content of the file may show it. If neither helps,
-the caller has to ask. After a wrong guess, the name of the user would count as a part of the command, or the first word
-of the command would count as a user.
+the caller has to ask which kind it is. A wrong guess would treat the user name as part of the command, or the first
+word of the command as a user name.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pathlib import PurePath
 
 from peercron.crontab.entries import Entry, read_lines
 
-#: Folders of Debian, SUSE, Red Hat, BSD and Alpine. Each file in them has the name of its user.
+#: The folders for user crontabs on Debian, SUSE, Red Hat, BSD and Alpine. Each file is named after its user.
 _SPOOLS = (
     ("var", "spool", "cron", "crontabs"),
     ("var", "spool", "cron", "tabs"),
@@ -23,8 +23,8 @@ _SPOOLS = (
     ("var", "cron", "tabs"),
     ("etc", "crontabs"),
 )
-#: Users that Debian, its packages and Red Hat create. This host may not have them, because a file may come from another
-#: host.
+#: Users that Debian, its packages and Red Hat create. They count as users even if they don't exist on this host,
+#: because the crontab may come from another host.
 _USERS = frozenset(
     {
         "root", "daemon", "bin", "sys", "games", "man", "lp", "mail", "news", "uucp", "proxy", "www-data",
@@ -34,7 +34,7 @@ _USERS = frozenset(
         "ubuntu", "debian", "ec2-user", "vagrant",
     }
 )  # fmt: skip
-#: Programs with which the commands in many crontabs begin. The host that checks the file may not have them.
+#: Common first words of crontab commands. They count as programs even if they are not installed on this host.
 _PROGRAMS = frozenset(
     {
         "[", ".", ":", "awk", "bash", "cat", "cd", "certbot", "chmod", "chown", "chronic", "command", "cp",
@@ -73,18 +73,18 @@ class _Sign(Enum):
 class Kind:
     """The kind of a crontab file."""
 
-    #: True: the sixth field is the user. None: not known.
+    #: Whether this is a system crontab, in which the sixth field is the user. None if the kind is unknown.
     system: bool | None
     #: A text for users that says why the file seems to be of this kind.
     reason: str
     #: The user to whom the crontab belongs, if the path says so.
     user: str = ""
-    #: True: cron reads this file. False: the file may be a copy.
+    #: True if the file is at a path where cron reads it. Otherwise it may be a copy.
     in_place: bool = False
 
 
 def kind_of_path(path: PurePath) -> Kind | None:
-    """Return the kind of a crontab from the end of its path. None: the path says nothing about the kind.
+    """Return the kind of a crontab from the end of its path, or None if the path does not show the kind.
 
     >>> kind_of_path(PurePath("/backup/var/spool/cron/crontabs/ann")).user
     'ann'
@@ -100,11 +100,11 @@ def kind_of_path(path: PurePath) -> Kind | None:
 
 
 def confirmed_by_text(kind: Kind, text: str, *, has_user: _Has, has_program: _Has) -> Kind:
-    """Check the kind that the path suggests.
+    """Return `kind`, which the path suggests, unless the content of the file contradicts it.
 
-    People also keep their own crontab in places such as ~/dotfiles/etc/crontab. So the kind is undecided if the path is
-    that of a system crontab, but no line has a user before the command. `has_user` and `has_program` say what exists on
-    this host.
+    People also keep their own crontab in places such as ~/dotfiles/etc/crontab. So if the path suggests a system
+    crontab, but no line has a user before the command, the result has `system=None` (unknown). `has_user` and
+    `has_program` say what exists on this host.
     """
     entries = [line for line in read_lines(text, system=False) if isinstance(line, Entry)]
     words = [entry.command.split()[0] for entry in entries]
@@ -139,7 +139,7 @@ def _numbers(signs: Iterable[tuple[_Sign, Entry]], wanted: _Sign) -> list[int]:
 
 
 def _is_no_user(word: str, has_user: _Has, has_program: _Has) -> bool:
-    """Return whether a word is not a user: no user can have this name, or only a program has it."""
+    """Return True if the word is not a valid user name, or if it names a known program but no known user."""
     is_user, is_program = word in _USERS or has_user(word), word in _PROGRAMS or has_program(word)
     return not _USER_NAME.fullmatch(word) or (is_program and not is_user)
 

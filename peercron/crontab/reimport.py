@@ -1,7 +1,8 @@
-"""Compares the jobs of a crontab with those of earlier imports, so that an import updates them and adds no copies.
+"""Compares the jobs of a crontab with those of earlier imports, so that a re-import does not duplicate them.
 
-The owner of imported jobs names the host, the user and the file. In release 0.2.0 the owner was only the path from the
-command line. So two hosts with the same path had the same owner, and each import deleted the jobs of the other host.
+The `owner` field of an imported job names the host, the user and the file. In release 0.2.0 the owner was only the path
+from the command line. So two hosts with the same path had the same owner, and each import deleted the jobs of the other
+host.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ class Source:
     def may_have_had(self, owner: str) -> bool:
         """Return whether `owner` may come from an earlier import of this file, although it differs from `self.owner`.
 
-        It differs if the import was made by release 0.2.0, or in an earlier container, which had another host name.
+        The owners differ if the earlier import was made by release 0.2.0, or in a container with another host name.
         """
         if owner.startswith(_SCHEME):
             host = self.other_host(owner)
@@ -74,23 +75,23 @@ class Adoption:
     """The jobs of a crontab, ready for the import. A job from an earlier import keeps its name."""
 
     jobs: tuple[dict[str, Any], ...]
-    #: Key of a job that had another owner until now -> that owner.
+    #: Job key -> previous owner, for the jobs whose owner this import changes.
     taken_over: Mapping[str, str]
     #: Keys of existing jobs whose lines are no longer in the file.
     gone: tuple[str, ...]
     #: Keys of jobs that the import does not change. An earlier import of this file may have created them, but they may
     #: also belong to another host or user.
     left_alone: tuple[str, ...]
-    #: Other hosts that have jobs of the same file and user.
+    #: Other hosts from which a crontab with the same path and user was imported.
     other_hosts: tuple[str, ...] = ()
 
 
 def adopt(jobs: Sequence[dict[str, Any]], existing: Sequence[Row], source: Source, owner: str) -> Adoption:
-    """Give each job of a crontab the name that it has in the cluster from an earlier import, if there was one.
+    """Match the jobs of a crontab with the jobs of earlier imports, and give each matched job its existing name.
 
     The import finds the existing job by its unchanged line, or else by the same user and command. It searches only jobs
-    that may come from an earlier import of the same file. With its old name, a job keeps its history and its pause,
-    also when its schedule or a setting changes.
+    that may come from an earlier import of the same file. With its old name, a job keeps its history and its paused
+    state, even if its schedule or a setting changes.
     """
     nodes = next((job.get("nodes") for job in jobs), None)
     earlier = {
@@ -112,7 +113,7 @@ def adopt(jobs: Sequence[dict[str, Any]], existing: Sequence[Row], source: Sourc
                 found[n] = same[0]
                 rows.remove(same[0])
     named = tuple(job | {"name": found[n]["name"]} if n in found else job for n, job in enumerate(jobs))
-    # A job of another file can have the same name. Then this file takes over the job.
+    # If a job that was imported from another file has the same name, this import becomes its owner.
     owners = {row["key"]: row.get("owner", "") for row in existing}
     left = [row for rows in by_work.values() for row in rows]
     hosts = {source.other_host(row.get("owner", "")) for row in existing}
@@ -130,7 +131,7 @@ def key_of(job: Row) -> str:
 
 
 def _may_run_on(row: Row, nodes: list[str] | None) -> bool:
-    """Return False if a job runs on other nodes than these. Then it belongs to the crontab of another host."""
+    """Return False if the job is restricted to nodes other than `nodes`: it then comes from another host's crontab."""
     return not nodes or row.get("nodes", nodes) == nodes
 
 

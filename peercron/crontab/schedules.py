@@ -1,4 +1,4 @@
-"""Reads the schedule of a crontab line as Debian's cron does, and writes it for peercron."""
+"""Reads the schedule of a crontab line as Debian's cron does, and translates it to peercron's syntax."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _FOREIGN = (
 class Schedule:
     """The schedule of a crontab line, in the form that peercron accepts."""
 
-    #: Empty if `problem` says why the schedule cannot be imported.
+    #: The cron expression. It is empty if the schedule cannot be imported; `problem` then says why.
     expression: str = ""
     #: Effects that the writer of the line may not have intended. They are the same under cron.
     remarks: tuple[str, ...] = ()
@@ -47,7 +47,7 @@ class Schedule:
 
 
 class _FieldError(ValueError):
-    """A field cannot be imported. `refused`: Debian's cron does not accept it either."""
+    """A field cannot be imported. `refused` is True if Debian's cron does not accept it either."""
 
     def __init__(self, message: str, *, refused: bool = True) -> None:
         self.refused = refused
@@ -126,7 +126,7 @@ def _range(field: Field, term: str, found: re.Match[str]) -> tuple[str, str]:
         )
     if step is None or int(step) <= high - low:
         return term, ""
-    # peercron would refuse a step larger than `field.size`. The smaller step has the same effect.
+    # Cap the step at `field.size`, because peercron refuses larger steps. The term still matches only `low`.
     start, _, _ = term.partition("/")
     return f"{start}/{min(int(step), field.size)}", f"{term!r} matches only {low}: the step is larger than the range"
 
@@ -150,7 +150,7 @@ def _unknown(field: Field, term: str) -> _FieldError:
 
 
 def _refused(term: str) -> bool:
-    """Return whether cron refuses a term that peercron does not accept.
+    """Given a term that peercron refuses, return whether cron refuses it too.
 
     Cron reads "*5" as "*" and "1.5" as "1", and ignores the rest. It refuses terms such as "5L", "*/x" and "99".
     """

@@ -3,9 +3,9 @@
 When a process is killed, the kernel first frees its memory, which takes about 0.1 ms per MB, and then closes its files.
 Until then the other members see open connections to a node that no longer exists.
 
-This module reverses the order. It adds a thread that uses the memory but none of the files. The thread has the lowest
-priority, so it ends last. The kernel closes the files when the other threads have ended, and frees the memory when this
-thread ends.
+This module reverses the order. It adds a thread that shares the process's memory but not its file descriptors. The
+thread has the lowest priority, so it ends last. The kernel closes the files when the other threads have ended, and
+frees the memory when this thread ends.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ LOWEST_PRIORITY: Final = 19
 
 
 def free_memory_last() -> None:
-    """Start a thread that ensures: if this process is killed, its files are closed before its memory is freed.
+    """Start a thread so that, if this process is killed, the kernel closes its files before freeing its memory.
 
     Some containers forbid the system call `unshare`. There the thread ends at once and has no effect.
     """

@@ -38,7 +38,7 @@ async def listen_for_members(address: str, members: Iterable[str], listen: Calla
     Args:
         address: HOST:PORT at which the node already listens.
         members: HOST:PORT of the members. This node may be among them.
-        listen: listens on one more address of this host, at the same port.
+        listen: a callback that starts listening on one more address of this host, at the same port.
     """
     name, others = split_address(address)[0], [split_address(member) for member in members if member != address]
     if is_loopback(name) or not await _means_loopback(name):
@@ -85,7 +85,7 @@ async def _means_loopback(name: str) -> bool:
 
 
 async def _resolve(host: str, port: int) -> list[tuple[int, Any]]:
-    """Return (family, socket address) of each address of a host. Empty: the name cannot be resolved."""
+    """Return (family, socket address) of each address of a host, or [] if the name cannot be resolved."""
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_DGRAM)
     except OSError:

@@ -1,9 +1,9 @@
 """Keeps Python's garbage collector from scanning a large state again and again.
 
 The rows of the state are immutable and hold no reference cycles, so the collector finds garbage only among young
-objects. A full collection takes longer the more objects there are, and stops the event loop. So lasting objects are
-frozen, which excludes them from collections. This happens after the state was read from disk, when the node has
-started, and after each slow collection.
+objects. A full collection takes longer the more objects there are, and stops the event loop. So long-lived objects are
+frozen (`gc.freeze`), which excludes them from collections. This happens after the state was read from disk, when the
+node has started, and after each slow collection.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from peercron.clock import thread_seconds
 
 #: For `gc.set_threshold`. With these values, a collection of the younger generations takes some milliseconds at most.
 THRESHOLDS: Final = (5_000, 10, 2)
-#: A full collection that takes longer has scanned many lasting objects, which are then frozen.
+#: If a full collection takes longer than this, it has scanned many long-lived objects, so they are frozen afterwards.
 SLOW_S: Final = 0.004
 
 
 @contextmanager
 def gc_paused() -> Iterator[None]:
-    """Pause the collector while many lasting objects are created, and freeze them afterwards."""
+    """Pause the collector while many long-lived objects are created, and freeze them afterwards."""
     gc.disable()
     try:
         yield

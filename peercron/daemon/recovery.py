@@ -1,8 +1,9 @@
 """Disaster recovery: turns one surviving member into a new cluster, when the majority is lost for good.
 
-The survivor's log gets one more configuration, with this member alone. All entries in the log then count as committed.
-So no acknowledged write that this member has is lost. The new cluster gets another id, so the old members are refused
-if they come back. It also gets the next generation, so all its fencing tokens are larger than those of the old cluster.
+Recovery appends a configuration to the survivor's log in which the survivor is the only member. All entries in the log
+then count as committed. So no acknowledged write that this member has is lost. The new cluster gets another id, so the
+old members are refused if they come back. It also gets the next generation, so all its fencing tokens are larger than
+those of the old cluster.
 """
 
 from __future__ import annotations
@@ -120,9 +121,7 @@ class SurvivingMember:
         return identity
 
     def _disk(self) -> FolderDisk:
-        """Return the folder of the log. Raises DataDirError if the folder is empty, because opening it would create a
-        new log.
-        """
+        """Return the folder of the log. Raises DataDirError if it has no log files, to avoid creating a new log."""
         folder = self._data_dir.path / "log"
         if not any(folder.glob("wal-*.log")):
             self.close()
@@ -150,7 +149,7 @@ class SurvivingMember:
 
 
 def _restore_owner(folder: Path) -> None:
-    """Make the owner of the data directory the owner of root's files in it, so that the node can read them.
+    """Chown the root-owned files in the data directory to the directory's owner, so that the node can read them.
 
     Does nothing if this process does not run as root.
     """

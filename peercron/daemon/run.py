@@ -1,4 +1,4 @@
-"""Runs one node as a process: HTTP server, signals, systemd, exit codes, and the orderly end."""
+"""Runs one node as a process: HTTP server, signals, systemd, exit codes, and graceful shutdown."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ USAGE: Final = 2
 FAILED: Final = 1
 #: Added to a message about a full disk, after the words "make room there".
 RESTART_ADVICE: Final = "then start this node again; no acknowledged write is lost"
-#: Added to the reason of any other halt.
+#: Added to the message if the node halts for a reason other than a full disk.
 HALT_ADVICE: Final = "check its disk, then start it again; if it halts again, replace it"
 #: Pause between two checks whether the node is ready.
 READY_CHECK_S: Final = 0.05
@@ -75,11 +75,11 @@ SEED_TIMEOUT_S: Final = 10.0
 SEED_PAUSE_S: Final = 1.0
 #: Pause between two tries to create the first token.
 FIRST_TOKEN_PAUSE_S: Final = 0.2
-#: A node does not create the first token if the cluster seems to be older than the node. If the cluster still has no
-#: token after this time, the node accepts requests without one.
+#: If the cluster seems to be older than this node, the node does not create the first token, but waits this long for
+#: another node to create it. If there is still no token, the node then accepts requests without one.
 FOUNDING_S: Final = 30.0
-#: With --expect, a founder exits if there was no leader within this time after its start. When it is started again, it
-#: asks DNS for the founders again, because some of them may have been replaced.
+#: With --expect, a founder exits if no leader is elected within this time after its start. At its next start it looks
+#: up the founders in DNS again, because some of them may have been replaced.
 FIRST_LEADER_S: Final = 60.0
 
 
@@ -233,10 +233,10 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
 
 
 def _failure(node: Node, *, was_stopped: bool) -> tuple[PeercronError, int] | None:
-    """Return why the node must exit, and the exit code. None: a signal or a halt is the reason.
+    """Return why the node must exit and the exit code, or None if it exits because of a signal or a halt.
 
-    Call this before `node.stop`, because the node may leave its cluster there. Then it counts as expelled, although
-    nothing is wrong.
+    Call this before `node.stop`, which may make the node leave its cluster. After that, the node would count as
+    expelled although nothing is wrong.
     """
     own = node.membership.own
     if own.expelled and node.settings.rejoin and own.expelled_code in FINAL:
@@ -275,7 +275,7 @@ async def _ended(node: Node) -> None:
 
 
 async def _founding_failed(node: Node) -> Literal[True]:
-    """Wait for FIRST_LEADER_S, and then return if there was no leader. If there was one, never return."""
+    """Return after FIRST_LEADER_S seconds if this node has not seen a leader by then. Otherwise wait forever."""
     await asyncio.sleep(FIRST_LEADER_S)
     if node.membership.own.had_leader:
         await asyncio.Event().wait()
@@ -319,7 +319,7 @@ async def _warn_open_access(api: NodeApi) -> None:
 
 
 async def _wait_ready(api: NodeApi) -> None:
-    while not all(ok for _, ok, _ in api.ready()):  # noqa: ASYNC110 - combines several checks that signal nothing
+    while not all(ok for _, ok, _ in api.ready()):  # noqa: ASYNC110 - these checks have no event to wait for
         await asyncio.sleep(READY_CHECK_S)
 
 
@@ -351,7 +351,7 @@ async def _create_first_token(node: Node, api: NodeApi) -> None:
 
 
 async def _apply_seed(api: NodeApi) -> None:
-    """Apply the file of --seed if the cluster has no jobs. One command checks this and applies the file."""
+    """Apply the file of --seed if the cluster has no jobs. The check and the change are one atomic command."""
     if api.settings.seed is None:
         return
     # Imported here because a node without a seed does not need it.

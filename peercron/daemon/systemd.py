@@ -1,6 +1,6 @@
 """Reports the state of the service to systemd. Each report is a datagram to a socket of systemd; see sd_notify(3).
 
-The project has these few lines of its own, because the package `sdnotify` has had no release since 2017.
+This module does not use the package `sdnotify`, because that has had no release since 2017.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from peercron.node import NodeApi
 #: reported as started anyway, because `systemctl start` waits for this report.
 READY_CHECK_S: Final = 0.05
 READY_CHECKS_MAX: Final = 300
-#: Pause between two updates of the status if systemd expects no WATCHDOG=1.
+#: Interval between status updates if systemd's watchdog is off.
 STATUS_S: Final = 10.0
 #: Start timeout that the node requests from systemd. The default is too short to read a large log.
 LOAD_S: Final = 600
@@ -36,7 +36,7 @@ def notify(state: str) -> None:
 
 
 def watchdog_s() -> float | None:
-    """Return how often to send WATCHDOG=1, in seconds: half of systemd's timeout. None: systemd does not expect it."""
+    """Return the seconds between WATCHDOG=1 messages (half of systemd's timeout), or None if the watchdog is off."""
     try:
         microseconds = int(os.environ.get("WATCHDOG_USEC", ""))
         pid = int(os.environ.get("WATCHDOG_PID") or os.getpid())
@@ -66,14 +66,14 @@ class SystemdReporter:
         self._reporting = asyncio.get_running_loop().create_task(self._report())
 
     def stop(self) -> None:
-        """Report that the node ends. Further calls have no effect."""
+        """Report that the node is stopping. Further calls have no effect."""
         if self._reporting is not None:
             self._reporting.cancel()
             self._reporting = None
             notify("STOPPING=1\nSTATUS=ends its jobs")
 
     async def _report(self) -> None:
-        # Limit the number of checks, not the time: while the node reads its log, the event loop stands still, and this
+        # Limit the number of checks, not the time: while the node reads its log, the event loop is blocked, and this
         # time must not count.
         for _ in range(READY_CHECKS_MAX):
             if self.api is not None and all(passed for _, passed, _ in self.api.ready()):

@@ -1,6 +1,6 @@
 """The node addresses of this host. Each process of an application claims one address, and the data directory for it.
 
-Locked files say which addresses are claimed. The kernel releases the locks when a process ends, however it ends.
+A process claims an address by locking a file. The kernel releases the locks when a process ends, however it ends.
 """
 
 from __future__ import annotations
@@ -18,20 +18,20 @@ from weakref import WeakSet
 from peercron.address import beside, split_address
 from peercron.core.limits import MEMBERS_MAX
 
-#: A node's HTTP port is higher than its port for other nodes by this number. `peercron node` has the same default.
+#: A node's HTTP port is its peer port plus this offset. `peercron node` has the same default.
 HTTP_OFFSET: Final = 1_000
 #: Maximum number of searches for a free address of a voter. A free address can seem taken, because other processes lock
 #: its file for a moment to see whether the address is free.
 TRIES: Final = 10
-#: Other ports, for the second application on a host.
+#: The setting that an error message suggests if another application on this host uses the node's port.
 OTHER_PEERS: Final = "PEERCRON_PEERS=127.0.0.1:7500,127.0.0.1:7501,127.0.0.1:7502"
 
 
 class FileLock:
     """A lock that this process holds."""
 
-    #: All locks of this process. A forked process closes its copies. Otherwise they would still hold the locks after
-    #: this process has ended.
+    #: All locks of this process. A forked process closes its copies. Otherwise the child would still hold the locks
+    #: after this process has ended.
     _held: ClassVar[WeakSet[FileLock]] = WeakSet()
 
     def __init__(self, descriptor: int) -> None:
@@ -70,8 +70,8 @@ class Places:
         folder: contains the data directories of the nodes, and the locked files that say which addresses are claimed.
         voting: the addresses of this host whose nodes start the cluster, and vote in it.
         elsewhere: number of voters on other hosts.
-        grows: True: the node at the first address founds the cluster alone, and the others join it.
-        keeps_address: False: the host's address may change, so the name of a data directory has only the port.
+        grows: if True, the node at the first address founds the cluster alone, and the others join it.
+        keeps_address: False if the host's address may change. Data directories are then named after the port alone.
         count_max: maximum number of nodes in the cluster.
 
     Raises OSError if this process cannot write into the folder.
@@ -104,7 +104,7 @@ class Places:
         return self._folder / name.replace(":", "-")
 
     def take(self) -> Place | None:
-        """Claim the first free address. None: all are in use.
+        """Claim and return the first free address, or return None if all are in use.
 
         Addresses of voters come first, beginning with those whose node has joined the cluster but does not run now. A
         rolling restart needs these nodes: each old process waits until enough voters run in other processes.
@@ -148,7 +148,7 @@ class Places:
             return True  # the file is damaged or unreadable; the node reports this when it starts
 
     def lock_node(self, address: str) -> FileLock | None:
-        """Return the lock that a process needs to run the node at an address. None: another process has this lock."""
+        """Take the lock that a process needs to run the node at an address. Returns None if it is already held."""
         descriptor = _try_lock(self._folder / f"{self.data_dir(address).name}.node")
         return None if descriptor is None else FileLock(descriptor)
 
@@ -161,7 +161,7 @@ class Places:
         return any(_is_locked(self._lock_file(each)) and not self.is_member(each) for each in self.voting)
 
     def lock_exit(self) -> FileLock | None:
-        """Return the lock that lets only one process at a time stop its voters. None: another process has this lock."""
+        """Take the lock that lets only one process at a time stop its voters. Returns None if it is already held."""
         descriptor = _try_lock(self._folder / "exit")
         return None if descriptor is None else FileLock(descriptor)
 
@@ -170,7 +170,7 @@ class Places:
         return _is_locked(self.data_dir(address) / "lock")
 
     def obstacle(self, address: str) -> str:
-        """Return why no node can start at this address. Empty: one can, as soon as no other node runs there."""
+        """Return why a node cannot start at this address, or "" if it can once any previous node there has ended."""
         if not self.node_runs(address) and not _can_listen(address):
             advice = f"if that program also uses peercron, start one of the two with other ports: {OTHER_PEERS}"
             return f"another program uses the port; {advice}"
@@ -196,7 +196,7 @@ class Places:
 
 
 def _try_lock(path: Path) -> int | None:
-    """Lock the file and return its descriptor. None: the file is locked already.
+    """Lock the file and return its descriptor, or None if the file is already locked.
 
     Raises OSError if the file cannot be opened, or if its file system has no locks.
     """

@@ -28,8 +28,8 @@ async def wait_for_others(client: Client, places: Places, own: Collection[str]) 
     """Wait until this process may end its voters. Give up after WAIT_S.
 
     The processes of a host take turns: only the one that has the lock `Places.lock_exit` may end its voters. It first
-    waits until the healthy voters in other processes are a majority. If this process runs two of three voters, the
-    third one can never be a majority. In such a case, it waits only for voters that are joining the cluster.
+    waits until the healthy voters in other processes are a majority. That may be impossible, for example if this
+    process runs two of three voters. The process then waits only for voters that are still joining the cluster.
 
     There is no wait if this process runs no voter, or if no other process of this host remains or starts.
 
@@ -39,7 +39,7 @@ async def wait_for_others(client: Client, places: Places, own: Collection[str]) 
         own: the addresses of the voters that this process runs.
 
     Returns:
-        the lock of `Places.lock_exit`, to be released when the nodes have ended. None: this process does not have it.
+        the lock of `Places.lock_exit`, or None if it was not acquired. Release it when the nodes have ended.
     """
     lock = None
     with suppress(TimeoutError):

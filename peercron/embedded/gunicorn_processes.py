@@ -11,9 +11,9 @@ from peercron.execution.host_processes import descendants
 def is_master() -> bool:
     """Return whether this process is Gunicorn's master, or a worker that is not ready yet.
 
-    The handler of SIGUSR1 shows this. The master has none while it imports the application, and sets its own later. A
-    worker inherits the master's handler. It sets its own handler after it has changed to the user in Gunicorn's
-    settings, and before it imports the application.
+    The SIGUSR1 handler tells them apart. The master has no handler while it imports the application, and sets its own
+    later. A worker inherits the master's handler. It sets its own handler after it has changed to the user in
+    Gunicorn's settings, and before it imports the application.
     """
     if "gunicorn.arbiter" not in sys.modules:
         return False
@@ -24,7 +24,8 @@ def is_master() -> bool:
 def has_successors() -> bool:
     """Return whether the master has started workers that replace this worker and its siblings, as it does on SIGHUP.
 
-    New workers need a moment to import the application. Until then only the number of workers shows that they exist.
+    New workers need a moment to import the application. Until then, the only sign of them is that the master has more
+    child processes than the configured number of workers.
     """
     worker = getattr(signal.getsignal(signal.SIGUSR1), "__self__", None)
     if "gunicorn.arbiter" not in sys.modules or worker is None:

@@ -28,8 +28,8 @@ from peercron.jobs.context import RunContext
 from peercron.jobs.job_class import Job, describe_error, perform
 from peercron.jobs.tracebacks import format_traceback
 
-#: How long a cancelled job may go on in this application after its worker process has ended. If it takes longer, new
-#: runs of its class fail in this application until it has ended.
+#: How long a cancelled job may go on in this application after its worker process has ended. If the job takes longer,
+#: new runs of its class fail in this application until the cancelled job has ended.
 CANCEL_S: Final = 1.0
 #: Output is sent in messages of at most this many characters. In JSON, a character can take 12 bytes.
 PART_CHARS: Final = 64 * 1024
@@ -55,7 +55,7 @@ class _Worker:
             self._loop.call_soon_threadsafe(self._write, message)
 
     def print(self, text: str) -> None:
-        """Send output of the job. Drops the output if too much of it already waits for the worker."""
+        """Send output of the job. Drops the output if too much is already buffered for the worker."""
         for start in range(0, len(text), PART_CHARS):
             if self._writer.transport.get_write_buffer_size() < OUTPUT_FILE_BYTES_MAX:
                 self.send(output=text[start : start + PART_CHARS])
@@ -68,17 +68,17 @@ class _Worker:
 class InProcessCalls:
     """The socket through which workers ask this application to run jobs with `in_process = True`.
 
-    `main`: the name by which the workers import this program's module `__main__`. Empty: they cannot import it.
+    `main` is the name by which the workers import this program's module `__main__`, or "" if they cannot import it.
     """
 
     def __init__(self, main: str) -> None:
         self._main = main
-        #: The path of the socket. Empty: there is none.
+        #: The path of the socket, or "" if it has not been opened.
         self.path = ""
         self._folder: SocketFolder | None = None
         self._server: asyncio.Server | None = None
         self._output = RunOutput()
-        #: Jobs that go on although they were cancelled and their run has ended: task -> target.
+        #: Task -> "module:Class", for jobs that keep running although they were cancelled and their run has ended.
         self._left: dict[asyncio.Task[dict[str, Any]], str] = {}
 
     async def start(self) -> None:
@@ -117,7 +117,7 @@ class InProcessCalls:
     async def _run(
         self, environ: dict[str, str], work: dict[str, Any], reader: asyncio.StreamReader, worker: _Worker
     ) -> dict[str, Any]:
-        """Run a job, and return the message about its end. Cancel the job if its worker sends a line or ends.
+        """Run a job, and return the message with its outcome. Cancel the job if its worker sends a line or ends.
 
         While the job runs, the only line that the worker sends is a request to cancel the job.
         """
@@ -155,7 +155,7 @@ class InProcessCalls:
                     await client.close()
 
     async def _call(self, kind: type[Job], context: RunContext, worker: _Worker) -> dict[str, Any]:
-        """Run the job in this task. Returns the message about its end."""
+        """Run the job in this task. Returns the message that reports its outcome."""
 
         def warn(blocked_ms: int) -> None:
             advice = "use await for slow calls, or leave out in_process"
@@ -177,7 +177,7 @@ class InProcessCalls:
             return {"result": "", "dropped": str(error)}
 
     def _find(self, target: str) -> type[Job] | None:
-        """Return the in-process job with this name, like "module:Class". None: this program has no such job."""
+        """Return the in-process job with this name, like "module:Class", or None if this program has no such job."""
         module, _, name = target.partition(":")
         try:
             kind = attrgetter(name)(sys.modules["__main__" if module == self._main else module])

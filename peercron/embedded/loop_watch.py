@@ -16,7 +16,7 @@ BLOCK_MS: Final = 100
 class Watched(Generic[T]):
     """Awaits a coroutine, and reports steps that block the event loop for longer than BLOCK_MS.
 
-    `on_block` gets the duration of the step in milliseconds. After a report, only a longer step is reported.
+    `on_block` gets the duration of the step in milliseconds. A step is reported only if it is the longest so far.
     """
 
     def __init__(self, coroutine: Coroutine[Any, Any, T], on_block: Callable[[int], None]) -> None:

@@ -24,11 +24,11 @@ if TYPE_CHECKING:
     from peercron.embedded.in_process_jobs import InProcessCalls
     from peercron.embedded.unclaimed_voters import StandIns
 
-#: A node's HTTP port is higher than its port for other nodes by this number. `peercron node` has the same default.
+#: A node's HTTP port is its peer port plus this offset. `peercron node` has the same default.
 HTTP_OFFSET: Final = 1_000
 #: How long a process without an address waits before it looks for a free address again.
 RETRY_S: Final = 1.0
-#: How long the end of a program may take. The program first waits for the nodes of other processes, for at most
+#: How long the shutdown of a program may take. The program first waits for the nodes of other processes, for at most
 #: `exit_in_turn.WAIT_S`, and then until its own nodes have ended.
 STOP_S: Final = 35.0
 #: Pause between two checks whether the cluster has a leader, or whether a node can start.
@@ -58,11 +58,11 @@ class Node:
             has the addresses of all replicas. Default: PEERCRON_PEERS, or else three addresses on this host.
         jobs: functions and classes that are jobs, or names of modules. The cluster gets all jobs of these modules.
         expect: number of replicas that start the cluster, if `peers` is a name in DNS. Default: PEERCRON_EXPECT.
-        leave: True: the node leaves the cluster when the program ends, because its data will not come back. Default:
+        leave: if True, the node leaves the cluster when the program ends. Use it if `data_dir` is not kept. Default:
             True with `expect`, else False. A node at an address outside `peers` always leaves.
         data_dir: folder for the data of all nodes of this host. It must survive a restart, unless `leave` is true.
         options: further options of `peercron node`, such as ["--secret-file", "/run/secrets/peercron"].
-        enabled: False: run no node; `client` still works. Default: PEERCRON_EMBEDDED, or else False in tests, in
+        enabled: if False, run no node; `client` still works. Default: PEERCRON_EMBEDDED, or else False in tests, in
             management commands, and in the parent process of an auto-reloader.
     """
 
@@ -107,7 +107,7 @@ class Node:
 
     @property
     def address(self) -> str | None:
-        """The address of this process's node. None: this process has not claimed one yet."""
+        """The address of this process's node, or None if this process has not claimed one yet."""
         return self._place.address if self._place is not None else None
 
     @property
@@ -163,8 +163,8 @@ class Node:
     async def _wait_for_others(self) -> FileLock | None:
         """Release the address, and wait until the nodes of this process may end.
 
-        The processes of a host end their nodes one after another. Returns the lock for this, to be released when the
-        nodes have ended. None: this process did not get the lock.
+        The processes of a host end their nodes one after another. Returns the lock that enforces this, or None if it
+        was not acquired. The caller must release the lock when the nodes have ended.
         """
         if self._place is None or self._stand_ins is None:
             return None
@@ -192,7 +192,7 @@ class Node:
             await self._calls.close()
 
     async def ready(self, timeout_s: float = 30.0) -> None:
-        """Wait until the cluster has a leader. Raises TimeoutError."""
+        """Wait until the cluster has a leader. Raises TimeoutError after `timeout_s` seconds."""
         await wait_for_leader(self.client, timeout_s)
 
     async def _run(self) -> None:
@@ -218,7 +218,7 @@ class Node:
                 self._place.release()
 
     async def _take(self, places: Places) -> Place:
-        """Claim an address as soon as one is free. Raises OSError if the first try of this process fails."""
+        """Claim an address as soon as one is free. Raises OSError only on the first try; later errors are logged."""
         logged = ""
         while True:
             try:
@@ -234,7 +234,7 @@ class Node:
             await asyncio.sleep(RETRY_S)
 
     def _use_place(self, place: Place) -> None:
-        """Remember the claimed address. New clients of this program ask the node there first: others may be down."""
+        """Remember the claimed address. New clients in this program try it first, as other nodes may be down."""
         self._place = place
         scheme = self.urls[0].partition("://")[0]
         own = f"{scheme}://{beside(place.address, HTTP_OFFSET)}"
@@ -277,7 +277,7 @@ class Node:
     ) -> NoReturn:
         """Run the node at an address.
 
-        `stands_in`: True for a node whose address no process has claimed. The caller must then get the lock from
+        `stands_in` is True for a node whose address no process has claimed. The caller must then get the lock from
         `places.lock_node` first, and release it after the node has ended.
         """
         from peercron.embedded.node_process import keep_running
@@ -334,7 +334,7 @@ class Node:
 
 
 async def wait_for_leader(client: Client, timeout_s: float) -> None:
-    """Wait until the cluster has a leader. Raises TimeoutError."""
+    """Wait until the cluster has a leader. Raises TimeoutError after `timeout_s` seconds."""
     reason = "no node has answered"
     try:
         async with asyncio.timeout(timeout_s):

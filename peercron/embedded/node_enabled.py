@@ -28,7 +28,10 @@ _RELOADED: Final = ("RUN_MAIN", "WERKZEUG_RUN_MAIN")
 
 
 def is_enabled(argument: bool | None) -> bool:
-    """Return whether this process gets a node. `argument` decides first, then VARIABLE, then what the process does.
+    """Return whether this process gets a node.
+
+    An explicit `argument` takes precedence over PEERCRON_EMBEDDED. Without either, the process gets a node unless it
+    runs under pytest or `serves_requests` returns False.
 
     Nodes and their workers import the application too, and never get a node of their own.
     """

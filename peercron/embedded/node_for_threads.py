@@ -48,12 +48,13 @@ class NodeInThread:
         self._lock = threading.Lock()
         #: True: this process is the master of Gunicorn, and its workers start nodes.
         self._is_for_workers = False
-        #: In a forked process: the node, thread and client of the parent. Deleting them here would disturb the parent.
+        #: In a forked process: the node, thread and client of the parent. They are kept referenced, because finalizing
+        #: them in the child would disturb the parent.
         self._inherited: list[object] = []
 
     @property
     def address(self) -> str | None:
-        """The address of this process's node. None: this process has no node, or no address for it yet."""
+        """The address of this process's node, or None if this process has no node or has not claimed an address yet."""
         return self._thread.node.address if self._thread is not None else None
 
     @property
@@ -73,7 +74,7 @@ class NodeInThread:
             return self._client
 
     def ready(self, timeout_s: float = 30.0) -> None:
-        """Wait until the cluster has a leader. Raises TimeoutError."""
+        """Wait until the cluster has a leader. Raises TimeoutError after `timeout_s` seconds."""
 
         async def wait() -> None:
             async with Client(self.urls) as client:
@@ -100,7 +101,7 @@ class NodeInThread:
             call_at_exit(self.stop)
 
     def after_fork(self) -> None:
-        """In a forked process, replace the objects of the parent. If this is a worker of Gunicorn, start its node."""
+        """In a forked process, replace the objects inherited from the parent. In a Gunicorn worker, start its node."""
         self._inherited += [self._node, self._thread, self._client]
         self._node, self._thread, self._client, self._lock = self._create(), None, None, threading.Lock()
         if self._is_for_workers:
@@ -128,7 +129,7 @@ class _NodeThread:
 
     def __init__(self, node: Node, is_ready: Callable[[], bool] = lambda: True) -> None:
         self.node, self._is_ready = node, is_ready
-        #: Done when the node has been started. Has the exception if that failed.
+        #: Completes when the node has been started, or with the exception if the start failed.
         self.started: Future[None] = Future()
         self._loop, self._stopping = asyncio.new_event_loop(), asyncio.Event()
         self._thread = threading.Thread(target=self._serve, name="peercron", daemon=True)
@@ -151,7 +152,7 @@ class _NodeThread:
 
     async def _run(self) -> None:
         async with asyncio.timeout(WORKER_S):
-            while not self._is_ready():  # noqa: ASYNC110 - Gunicorn does not signal this
+            while not self._is_ready():  # noqa: ASYNC110 - Gunicorn offers no event to wait for
                 await asyncio.sleep(POLL_S)
         _check_threads()
         async with self.node:
@@ -164,8 +165,8 @@ _handles: list[NodeInThread] = []
 #: Registers a function that is called when the program ends. The function that was registered last is called first.
 #: `atexit` would call the functions later, when asyncio can no longer start threads.
 #:
-#: Importing `concurrent.futures.thread` registers a function that forbids new threads. It must be called after ours, so
-#: it must be registered before ours. That is why this module imports `concurrent.futures.thread`.
+#: Importing `concurrent.futures.thread` registers an exit function that forbids new threads. That function must run
+#: after ours, so it must be registered first. That is why this module imports `concurrent.futures.thread`.
 call_at_exit: Callable[[Callable[[], None]], object] = getattr(threading, "_register_atexit", atexit.register)
 
 

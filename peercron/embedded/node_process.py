@@ -18,9 +18,9 @@ OWN_VARIABLES: Final = frozenset(
     f"PEERCRON_{name}" for name in ("PEERS", "EXPECT", "JOIN", "SELF", "NAME", "HTTP", "ROLE", "DATA_DIR")
 )
 #: This variable names the socket through which the application reports its state to systemd. A node does not inherit
-#: the variable: systemd would take the end of the node for the end of the application, and stop the application.
+#: the variable: when the node stops, systemd would think that the application is stopping, and end it.
 NOTIFY_VARIABLE: Final = "NOTIFY_SOCKET"
-#: A node that ends by itself starts again after this time, which doubles with each try, up to the maximum.
+#: Initial and maximum delay before a node that has exited is restarted. The delay doubles with each restart.
 RESTART_S, RESTART_S_MAX = 1.0, 30.0
 #: Time between SIGTERM and SIGKILL.
 STOP_S: Final = 15.0
@@ -43,7 +43,7 @@ async def keep_running(
         may_prepare: returns when the new process may start and import its modules. The previous node at this address
             may still run then.
         may_start: returns when the previous node has ended. The new process then becomes the node.
-        application: path of the socket for in-process jobs. Empty: there is none.
+        application: path of the socket for in-process jobs, or "" if there is none.
     """
     pause_s, loop = RESTART_S, asyncio.get_running_loop()
     while True:

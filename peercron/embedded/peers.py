@@ -21,8 +21,8 @@ class Peers:
     """The founders of the cluster, or DNS names that resolve to them."""
 
     addresses: tuple[str, ...]
-    #: Number of nodes that start a new cluster together, if `addresses` are names in DNS. 0: `addresses` are the
-    #: founders.
+    #: Number of nodes that start a new cluster together, if `addresses` are DNS names. It is 0 if `addresses` lists the
+    #: founders themselves.
     expect: int = 0
     #: True: the node at the first address founds the cluster alone, and the nodes at the other addresses join it later.
     #: So a single process is enough for a cluster. This is safe only if all addresses belong to this host, where locked
@@ -34,8 +34,8 @@ def read_peers(peers: str | Sequence[str] | None, expect: int | None, environ: M
     """Return the peers.
 
     Args:
-        peers: a list of addresses, or a text with commas between them. None: those of PEERCRON_PEERS, or else DEFAULT.
-        expect: see `Peers`. None: the number in PEERCRON_EXPECT, or else 0.
+        peers: addresses, as a list or a comma-separated string. If None, PEERCRON_PEERS is used, or else DEFAULT.
+        expect: see `Peers`. If None, PEERCRON_EXPECT is used, or else 0.
         environ: the environment.
 
     Raises:

@@ -21,7 +21,7 @@ _JOB_LOGGER: Final = "peercron.job"
 
 
 class _Nowhere(io.TextIOBase):
-    """Drops all output. Replaces sys.stdout or sys.stderr if this program was started without it."""
+    """Drops all output. Used in place of sys.stdout or sys.stderr if that stream is None."""
 
     def write(self, text: str) -> int:
         return len(text)
@@ -60,12 +60,12 @@ class _LogHandler(logging.Handler):
         if (receive := _RECEIVER.get()) is not None:
             try:
                 receive(f"{self.format(record)}\n")
-            except Exception:  # noqa: BLE001 - with this handler, too, a wrong call of the logger must not end the job
+            except Exception:  # noqa: BLE001 - as in the standard handlers, a bad logging call must not end the job
                 self.handleError(record)
 
 
 class RunOutput:
-    """Replaces the streams of this process while in-process jobs run, and restores them afterwards."""
+    """Replaces sys.stdout and sys.stderr while in-process jobs run, and restores them afterwards."""
 
     def __init__(self) -> None:
         self._runs = 0
@@ -75,7 +75,7 @@ class RunOutput:
     def sent_to(self, receive: Callable[[str], None]) -> Iterator[None]:
         """Pass all output and log records of the current task to `receive`.
 
-        This includes the tasks that it starts, and its threads of `asyncio.to_thread`.
+        This includes the tasks that it starts, and the functions that it runs with `asyncio.to_thread`.
         """
         if self._runs == 0:
             self._begin()

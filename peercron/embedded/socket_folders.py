@@ -16,7 +16,8 @@ from typing import Final
 from peercron.clock import SystemClock
 
 PREFIX: Final = "peercron-app-"
-#: The kernel allows 107 bytes in the path of a socket. The names of the folder and the socket need 34 of them.
+#: Maximum length of the path of the temporary directory in which the folder is created. The kernel allows 107 bytes in
+#: the path of a socket, and the names of the folder and the socket need 34 of them.
 PARENT_BYTES_MAX: Final = 73
 #: A folder is removed only if it is older than this. A younger one may belong to an application that has not locked it
 #: yet.
@@ -58,7 +59,7 @@ def _remove_left_folders(parent: Path) -> None:
 
 
 def _locked(folder: Path) -> int | None:
-    """Lock a folder and return the descriptor that holds the lock. None: a living process has locked it."""
+    """Lock a folder and return the descriptor that holds the lock, or None if the folder is already locked."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

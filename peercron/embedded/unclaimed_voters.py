@@ -15,9 +15,9 @@ from peercron.embedded.address_claims import FileLock, Places
 
 #: Pause between two checks of the addresses.
 CHECK_S: Final = 0.5
-#: Minimum number of checks in a row that must find an address unclaimed before its node is started here. While a
-#: majority of the voters runs, the process waits longer, so that the next process of a rolling restart can claim the
-#: address. Otherwise the wait is short: it only lets processes that start together claim their addresses.
+#: How many consecutive checks must find an address unclaimed before this process starts its node. CHECKS applies while
+#: a majority of the voters runs: it gives the next process of a rolling restart time to claim the address. Without a
+#: majority, the wait is just long enough for processes that start together to claim their addresses.
 CHECKS_WITHOUT_MAJORITY, CHECKS = 2, 8
 
 #: Runs the node of an address until it is cancelled.
@@ -77,7 +77,7 @@ class StandIns:
     async def _stop(self, address: str) -> None:
         """Stop a node, and return when it has ended.
 
-        If this call is cancelled, the address stays locked. Another call waits for the node again, and unlocks it.
+        If this call is cancelled, the address stays locked. A later call waits for the node and releases the lock.
         """
         lock, task = self.running[address]
         if not task.cancelling():

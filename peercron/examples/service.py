@@ -1,6 +1,6 @@
 """An HTTP service that refuses writes with a stale fencing token, which it gets in a header.
 
-A service needs one of two ways to check the token:
+A service can check the token in either of two ways:
 
 - `Fences` remembers the largest token of each lock and refuses smaller ones. Store the tokens together with
   the data: if the tokens are lost, so is the protection.

@@ -36,7 +36,7 @@ async def call_application(path: str, work: dict[str, Any], on_begun: Callable[[
     """Let the application run the job in `work`, and print the job's output here. TERM cancels the job.
 
     Args:
-        path: the path of the application's socket. Empty: the node has no application.
+        path: the path of the application's socket, or "" if the node has no application.
         work: as in `worker_pool.WorkerPool.assign`.
         on_begun: is called when the job begins.
 
@@ -46,7 +46,7 @@ async def call_application(path: str, work: dict[str, Any], on_begun: Callable[[
         was not kept, or an empty text.
 
     Raises:
-        NoApplication: nothing was started.
+        NoApplication: the application is missing, does not answer, or lacks the job. The job was not started.
     """
     if not path:
         raise NoApplication("in_process: this node is not part of an application")

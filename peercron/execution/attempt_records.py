@@ -46,10 +46,10 @@ def find_by_identity(identity: tuple[int, int]) -> Process | None:
 
 
 def write_record(path: str, record: AttemptRecord) -> None:
-    """Write a record. Raises OSError if the disk does not take all of it.
+    """Write a record. Raises OSError if it cannot be written completely.
 
     An existing record is overwritten in place, never truncated, because an incomplete record would mean that the
-    command never ran. So the new record must not be shorter.
+    command never ran. So the new record must be at least as long as the old one.
     """
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
@@ -61,7 +61,7 @@ def write_record(path: str, record: AttemptRecord) -> None:
 
 
 def read_record(path: Path) -> AttemptRecord | None:
-    """Return a record. None: it is incomplete (the command never ran), or it is gone (the attempt has ended)."""
+    """Return a record, or None if it is incomplete (the command never ran) or missing (the attempt has ended)."""
     try:
         found = json.loads(path.read_bytes())
         shepherd, command = ((int(pid), int(start)) for pid, start in (found["shepherd"], found["command"]))
@@ -71,9 +71,7 @@ def read_record(path: Path) -> AttemptRecord | None:
 
 
 def write_lock_holder(lock: int) -> None:
-    """Write this process's identity into the lock file, so that the next start of the node can kill this process if it
-    hangs.
-    """
+    """Write this process's identity into the lock file, so that a restarted node can kill this process if it hangs."""
     own = find_process(os.getpid())
     assert own is not None
     os.ftruncate(lock, 0)

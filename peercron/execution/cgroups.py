@@ -114,7 +114,7 @@ class MemoryGroup:
         return int(events.get("oom_kill", 0)) > 0
 
     def lift(self) -> None:
-        """Remove the memory limit, in case some processes go on after the end of their attempt."""
+        """Remove the memory limit, so that it does not apply to processes that keep running after the attempt."""
         with contextlib.suppress(OSError):
             _write(f"{self._folder}/memory.max", "max")
             _write(f"{self._folder}/memory.swap.max", "max")

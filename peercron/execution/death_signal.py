@@ -34,7 +34,7 @@ class DeathSignal:
             raise
 
     def protect(self, group: int) -> None:
-        """Choose the process group that gets the signal. 0: none.
+        """Set the process group that gets the signal. With 0, no signal is sent.
 
         The kernel remembers the group itself, not its number. So a later group with the same number gets no signal.
         """

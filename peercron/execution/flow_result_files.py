@@ -1,8 +1,8 @@
 """Results of the steps of a flow: a command reads the results of earlier steps from one file, and writes its own result
 to another.
 
-PEERCRON_RESULTS names the first file, which has JSON. PEERCRON_RESULT names the second, an empty one. The command
-writes a JSON object into the second file, or a line `key=value` for each value.
+PEERCRON_RESULTS is the path of a JSON file with the earlier results. PEERCRON_RESULT is the path of an empty file, into
+which the command writes either a JSON object or lines of the form `key=value`.
 """
 
 from __future__ import annotations
@@ -75,7 +75,11 @@ class StepResult:
         }
 
     def take(self) -> tuple[str, str]:
-        """Remove the files. Returns (the command's result as JSON text, why it was dropped). At least one is empty."""
+        """Read the command's result and remove the files.
+
+        Returns (result as JSON text, ""), or ("", reason) if the result is invalid or unreadable, or ("", "") if the
+        command wrote no result.
+        """
         if not self._folder:
             return "", ""
         try:

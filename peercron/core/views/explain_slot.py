@@ -1,4 +1,4 @@
-"""Explains a past slot of a job: whether there was one, how it ended, which nodes were away, and what came next."""
+"""Explains a past slot of a job: whether there was one, how it ended, which nodes were down, and what came next."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from peercron.core.schedule.slots import next_slot, slots_between
 from peercron.core.schedule.zones import zone_named
 from peercron.units import counted, format_instant, span
 
-#: A question about an instant covers the minute that begins there, because people leave out the seconds.
+#: The explanation covers the minute that starts at the requested time, because users leave out the seconds.
 MINUTE_MS: Final = 60_000
 #: The explanation names at most this many slots of the minute.
 SLOTS_NAMED: Final = 5
-#: The explanation names these incidents of the whole cluster.
+#: The kinds of cluster-wide incidents that the explanation mentions.
 _CHANGES: Final = frozenset({"paused", "resumed", "recovered", "restored"})
 #: The explanation names incidents that were at most this long before or after the instant in question.
 NEAR_MS: Final = 30 * MINUTE_MS
@@ -49,12 +49,12 @@ def explain_slot(
 
     Args:
         state: the cluster now.
-        job: the job. None: it was deleted.
+        job: the job, or None if it was deleted.
         at_ms: the instant in question.
         rows: the history rows of the job's slots in the minute from `at_ms` on, also of runs that are still live.
-        following: the first run or slot of the job after that minute. None: there is none.
+        following: the first run or slot of the job after that minute, if there is one.
         incidents: what happened to the nodes and the cluster around that time, oldest first.
-        more_from_ms: the first slot of the minute that `rows` has no room for. None: `rows` has all of them.
+        more_from_ms: if `rows` was truncated, the time of the first slot that it omits; otherwise None.
     """
     zone = local_zone(job)
     if job is not None:

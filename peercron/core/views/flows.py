@@ -24,7 +24,7 @@ from peercron.core.views.json_rows import instant
 
 
 class FlowState(StrEnum):
-    """The state of a flow. A flow that is neither queued nor running has ended. Only a retry continues it."""
+    """The state of a flow. In any state but queued and running, the flow has ended, and only a retry can resume it."""
 
     QUEUED = "queued"  # the first run of the flow has not started yet
     RUNNING = "running"
@@ -47,7 +47,8 @@ class StepState(StrEnum):
     SKIPPED = "skipped"
     MISSED = "missed"
     WAITING = "waiting"  # the step waits for earlier steps
-    #: The step runs only after a failure, and no earlier step failed. Or all earlier steps were not needed either.
+    #: The step did not run, either because it handles failures and no earlier step failed, or because all steps that it
+    #: waits for are NOT_NEEDED too.
     NOT_NEEDED = "not_needed"
 
 
@@ -88,7 +89,7 @@ def _duration_ms(started_ms: int | None, ended_ms: int | None) -> int | None:
 def retried_now(state: ClusterState, known: KnownFlow) -> list[str]:
     """Return the steps that a retry of the whole flow would run now.
 
-    Empty: no step needs a retry, or one of the steps to retry is live.
+    The list is empty if no step needs a retry, or if one of the steps to retry is still queued or running.
     """
     again = steps_to_retry(state, known)
     live = any(key in known.steps and not known.steps[key].ended_ms for key in again)
@@ -98,7 +99,8 @@ def retried_now(state: ClusterState, known: KnownFlow) -> list[str]:
 def steps_in_order(state: ClusterState, known: KnownFlow) -> list[str]:
     """Return the steps of a flow. Each step comes after the steps that it waits for.
 
-    A live flow includes the steps that have not begun. Steps that no longer belong to the flow come last.
+    Until the flow has ended, the list includes steps that have not begun. Steps that no longer belong to the flow come
+    last.
     """
     first = known.flow.job_key
     expected = [first, *steps_behind(state, first)] if first in state.job_uids else []
@@ -185,7 +187,7 @@ def _standing(known: KnownFlow, steps: Iterable[dict[str, Any]]) -> tuple[FlowSt
 
 
 def _in_words(steps: Iterable[dict[str, Any]]) -> str:
-    """Return the state and the reason of a step in words. `steps` holds only this step, or nothing.
+    """Describe the state of the one step in `steps` and its reason. Returns "" if `steps` is empty.
 
     >>> _in_words([{"job": "default/clean_a", "state": "failed", "reason": "exit code 1"}])
     'clean_a failed: exit code 1'

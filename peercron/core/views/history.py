@@ -12,7 +12,7 @@ from peercron.core.views.json_rows import instant
 
 
 def run_of_row(row: HistoryRow) -> Run:
-    """Return the run of a history row, without attempts. Use it for runs that the replicated state has dropped."""
+    """Build a Run without attempts from a history row. Use it for runs that are no longer in the replicated state."""
     return Run(
         *(row.run_id, row.job_uid, row.job_key, row.slot_ms, row.manual, RunState(row.outcome)),
         created_ms=row.slot_ms,

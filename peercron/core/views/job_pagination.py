@@ -35,7 +35,9 @@ def place_after(uids: Sequence[str], uid: str) -> int:
 
 
 def creation_of(uid: str) -> tuple[int, int]:
-    """Return the index of the command that created the job, and the job's number if that command created several.
+    """Return the log index of the command that created the job, and the job's number within that command.
+
+    The number is -1 if the command was of a kind that creates only one job.
 
     >>> creation_of("ff"), creation_of("ff-12")
     ((255, -1), (255, 12))

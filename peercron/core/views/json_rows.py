@@ -21,7 +21,7 @@ from peercron.core.queries.queue_item_runs import item_of
 from peercron.core.queries.runs import find_entry, find_run, run_of_shard
 from peercron.core.reasons import code_of, words
 
-#: The beginning of 1970 in UTC. It has no time zone, because `isoformat` would add the zone to each text.
+#: The Unix epoch. It is a naive datetime, because `isoformat` would otherwise append "+00:00" to each timestamp.
 _EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001
 
 
@@ -65,7 +65,7 @@ def run_view(state: ClusterState, run: Run) -> dict[str, Any]:
 
 
 def _payload_view(state: ClusterState, run: Run) -> dict[str, Any]:
-    """Describe the payload of a run without its content. Empty: the run never had a payload."""
+    """Describe the payload of a run without its content. Returns {} if the run never had a payload."""
     payload = payload_of(state, run)
     if payload is None:
         return {"payload": {"bytes": run.payload_bytes, "kept": False}} if run.payload_bytes else {}
@@ -74,16 +74,16 @@ def _payload_view(state: ClusterState, run: Run) -> dict[str, Any]:
 
 
 def _mode_of(state: ClusterState, run: Run) -> str | None:
-    """Return the mode of the run. None: its job is gone."""
+    """Return the mode of the run, or None if it is unknown because the job was deleted."""
     job = state.jobs.get(run.job_uid)
     definition = run.definition or (job.definition if job is not None else None)
     return definition.mode.value if definition is not None else None
 
 
 def _shards_view(state: ClusterState, run: Run) -> dict[str, Any]:
-    """Return the fields about the shards of a run, or about the parent of a shard. Empty: the run has neither.
+    """Return the fields about the shards of a run, or about the parent of a shard. Returns {} for other runs.
 
-    `asked`: in mode contend, the nodes that have not answered yet whether they can take the run.
+    In mode contend, the field `asked` lists the nodes that have not yet answered whether they can take the run.
     """
     if run.parent:
         return {"parent": run.parent, "shard": run.shard}
@@ -112,8 +112,8 @@ def _shard_view(state: ClusterState, shard: Run) -> dict[str, Any]:
 def find_run_view(state: ClusterState, run_id: str) -> dict[str, Any] | None:
     """Return the JSON of a run or a slot.
 
-    The JSON comes from the ledger entry if the slot got no run, or if the run has been dropped. None: there is no
-    ledger entry either.
+    The JSON comes from the ledger entry if the slot got no run, or if the run has been dropped. Returns None if neither
+    a run nor a ledger entry has this id.
     """
     run = find_run(state, run_id)
     if run is not None:
@@ -144,8 +144,8 @@ def is_chosen(job: Job, namespace: str | None, owner: str | None, tag: str | Non
 def job_view(state: ClusterState, job: Job, definition: Mapping[str, Any]) -> dict[str, Any]:
     """Return the JSON of a job: its definition in the terms of jobs.toml, and its status.
 
-    `next` is the time of the next slot. It is null if the job or the cluster is paused, if no slot follows, and until
-    the leader has computed the slot.
+    `next` is the time of the next slot. It is null if the job or the cluster is paused, if no slot follows, or if the
+    leader has not computed the slot yet.
     """
     cursor = state.cursors[job.uid]
     live = [state.runs[run_id] for run_id in state.live_runs.get(job.uid, ())]
@@ -168,7 +168,7 @@ def job_view(state: ClusterState, job: Job, definition: Mapping[str, Any]) -> di
 
 
 def pause_view(job: Job) -> dict[str, Any]:
-    """Return the end of a pause, its note, and who paused the job, as far as they are known."""
+    """Return the end time, the note and the author of the job's pause. Fields without a value are omitted."""
     view = {"paused_until": instant(job.pause_end_ms or None), "pause_note": job.pause_note, "paused_by": job.paused_by}
     return {name: value for name, value in view.items() if value}
 
@@ -245,7 +245,7 @@ def _attempt_view(state: ClusterState, attempt: Attempt) -> dict[str, Any]:
 
 
 def _run_view_of_entry(state: ClusterState, entry: LedgerEntry, job_key: str, flow: str) -> dict[str, Any]:
-    """Return the JSON of a run whose row is gone, or of a slot that got no run."""
+    """Return the JSON of a run that is no longer in the state, or of a slot that got no run."""
     assert entry.outcome not in LIVE_RUN_STATES, "the ledger has only final outcomes"
     ended = Run(
         *(entry.run_id, "", job_key, entry.slot_ms, entry.manual, entry.outcome),

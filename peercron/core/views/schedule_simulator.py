@@ -96,7 +96,7 @@ def simulated_cluster(
 
 
 def take_offline(state: ClusterState, node: str) -> bool:
-    """Take a node offline. False: there is no such node."""
+    """Take a node offline. Returns False if there is no such node."""
     member = next((member for member in state.members.values() if member.info.name == node), None)
     if member is None:
         return False
@@ -118,7 +118,7 @@ def simulate_slices(
 ) -> Iterator[SimulatedEvent]:
     """Simulate the slots of a job in mode slice between two instants, as if the clocks of all nodes were correct.
 
-    Yields nothing for a job whose slots the leader fires. Changes of the job after this call have no effect.
+    Yields nothing for a job whose slots the leader fires. Uses the job as it is at the time of this call.
     """
     plan = plan_of(state, uid)
     if plan is None:
@@ -160,7 +160,7 @@ def _slice_event(
 class _Simulation:
     """Simulates the leader and the nodes of a cluster from a given state on.
 
-    `simulate_slices` simulates the jobs whose slots the nodes fire without the leader.
+    Jobs whose slots the nodes fire without the leader are not covered here; see `simulate_slices`.
     """
 
     def __init__(self, state: ClusterState, run_ms: int) -> None:
@@ -184,7 +184,7 @@ class _Simulation:
             self._end_due_attempts(now_ms)
 
     def _take_over(self, now_ms: int) -> None:
-        """Continue the attempts that run already in the given state, instead of starting them again."""
+        """Continue the attempts that are already running in the initial state, instead of starting them again."""
         for held in self._state.live_attempts.values():
             for run_id, token in held.items():
                 attempt = self._state.runs[run_id].live_attempt

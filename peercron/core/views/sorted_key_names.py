@@ -1,7 +1,7 @@
 """The keys of a namespace in order of name, for lists that are read page by page.
 
-Sorting a million names takes a second, so the result is cached. A new key is always added at the end of its table. So
-the names that are missing from the cached order are the last ones of the table.
+Sorting a million names takes a second, so the result is cached. A namespace's dict of keys is in order of creation, so
+the keys that were created since the last sort are always at its end.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ def sort_keys(state: ClusterState, namespace: str) -> Iterator[None]:
     """Update the cached order of a namespace's keys. Yields after each step, so that the caller can pause there.
 
     The state may change during a pause. If fewer than SORTED_AT_ONCE keys are missing from the cached order, nothing is
-    done, because `names_after` can sort so few keys itself.
+    done, because `names_after` can sort that few keys on each call.
     """
     entries, known = state.keys.get(namespace, {}), state.key_orders.get(namespace, KeyOrder())
     if len(list(islice(_names_since(entries, known.through), SORTED_AT_ONCE))) < SORTED_AT_ONCE:
@@ -35,12 +35,12 @@ def sort_keys(state: ClusterState, namespace: str) -> Iterator[None]:
         part, names[-SORTED_AT_ONCE:] = names[-SORTED_AT_ONCE:], []
         there = [name for name in part if name in entries]
         parts.append(sorted(name for name in there if entries[name].created > known.through))
-        # If the cached order has a key of this part, it has all older keys too. These are the ones left in `names`.
+        # Stop at a key that is already in the cached order: the keys left in `names` are older, so they are in it too.
         is_known = any(entries[name].created <= known.through for name in there)
         yield
     order: list[str] = []
     for count, name in enumerate(merge(*parts)):
-        # Leave out deleted keys. A key that was deleted and created again comes twice: leave out the second one.
+        # Leave out deleted keys. A key that was deleted and created again appears twice: keep only one copy.
         if name in entries and not (order and order[-1] == name):
             order.append(name)
         if count % SORTED_AT_ONCE == 0:
@@ -63,5 +63,5 @@ def names_after(state: ClusterState, namespace: str, after: str) -> Iterator[str
 
 
 def _names_since(entries: dict[str, Key], index: int) -> Iterator[str]:
-    """Yield the keys that were created after the command with this index, newest first."""
+    """Yield the keys that were created after this log index, newest first."""
     return takewhile(lambda name: entries[name].created > index, reversed(entries))

@@ -17,10 +17,11 @@ from peercron.core.feature_level import default_of, late_fields
 def digest_rows(state: ClusterState) -> Iterator[tuple[Any, ...]]:
     """Yield each row of each replicated table as (table name, *keys, row as `plain` returns it).
 
-    The rows come in the order of their table, and the digest depends on this order. The order matters, because commands
-    read the rows in it: with another order, a member could later come to another state.
+    The rows come in the order of their table, and the digest depends on this order. That is intended: commands iterate
+    over the rows, so members with different orders could diverge later.
 
-    Unused fields of newer feature levels are left out, so that members of older releases have the same digest.
+    Fields of newer feature levels are left out while they have their default values, so that members of older releases
+    compute the same digest.
     """
     for name in _replicated():
         value = getattr(state, name)

@@ -45,7 +45,7 @@ class Attempt:
         self.shepherd = shepherd
         self.channel = channel
         self.timeout_at = math.inf
-        #: True: the attempt is prepared, and waits for its release.
+        #: True: the attempt is prepared, but does not start until the node sends the message `release`.
         self.held = launch["held"]
         if not self.held:
             self.start_timeout(now)
@@ -56,7 +56,7 @@ class Attempt:
         self.started_ms: int | None = None
         #: True: the process was a waiting worker when the guardian assigned this attempt to it.
         self.used_waiting_worker = False
-        #: When the last process died and the guardian began to wait for the shepherd's report. inf: it does not wait.
+        #: When the last process died and the guardian began to wait for the shepherd's report; inf until then.
         self.unreported_since = math.inf
 
     def assign(self, launch: Launch, now: float) -> None:
@@ -69,7 +69,7 @@ class Attempt:
         self.timeout_at = now + self.launch["timeout_s"] if self.launch["timeout_s"] else math.inf
 
     def must_restart(self, report: dict[str, Any]) -> bool:
-        """Return whether a waiting worker died for no known reason before it began the job."""
+        """Return whether the attempt went to a waiting worker that died for no known reason before the job began."""
         explained = report["failure"] or report["why"] or self.forced_end
         return self.used_waiting_worker and self.started_ms is None and not explained
 
@@ -143,9 +143,7 @@ def _result(key: str, started_ms: int | None, outcome: str, reason: str) -> Ende
 
 
 def _own_exit(report: dict[str, Any]) -> tuple[int | None, str]:
-    """Return the exit code of the command (None: it has none), and the reason for its failure (empty: none
-    is known).
-    """
+    """Return the command's exit code (None if it has none) and why it failed ("" if no reason is known)."""
     if report["failure"]:
         return report["code"], report["failure"]
     status = report["status"]

@@ -315,7 +315,7 @@ class Guardian:
         for attempt, count in self._process_limit.exceeded(self._attempts.values(), instant):
             limit = attempt.launch["processes"]
             reason = f"{count} processes at a time; at most {limit} are allowed (processes_max)"
-            # `since` is earlier than any end of the command. So the attempt fails even if the command has succeeded.
+            # Backdate the decision with `since`, so that the attempt fails even if the command has already succeeded.
             self._end(attempt, FAILED, reason, kill_at=instant, since=-math.inf)
 
     def _stop(self, key: str, reason: str) -> None:
@@ -333,7 +333,7 @@ class Guardian:
     def _kill_overdue(self, instant: float) -> list[Attempt]:
         """Kill the processes of all attempts whose KILL is due, if their shepherds have not done it.
 
-        Returns the attempts that have had neither a process nor a report for REPORT_WAIT_S.
+        Returns the attempts whose shepherd has still not reported REPORT_WAIT_S seconds after their last process died.
         """
         overdue = [a for a in self._attempts.values() if max(a.kill_at, a.kill_backoff.retry_at) <= instant]
         if not overdue:
@@ -371,7 +371,7 @@ class Guardian:
             attempt.channel.send(json.dumps({"kill_at": attempt.kill_at}).encode())
 
     def _end_all(self, reason: str, *, keep: bool, grace_s: float = math.inf) -> None:
-        """End all attempts. With `keep`, waiting workers and attempts that may outlive the lease go on."""
+        """End all attempts. If `keep` is true, spare waiting workers and the attempts that may outlive the lease."""
         if not keep:
             self._shepherds.end_idle(math.inf)
             self._attempts |= self._waiting_workers
