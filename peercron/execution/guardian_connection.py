@@ -28,7 +28,7 @@ _ROOT = Path(__file__).resolve().parents[2]
 
 
 def _spawn(data_dir: Path, node_name: str, channel: socket.socket, lock: int) -> subprocess.Popen[bytes]:
-    # The guardian does not use the argument `guardian-of-...`. It only lets `ps` show the node of each guardian.
+    # The guardian does not use the argument `guardian-of-...`. It only shows the node's name in `ps`.
     numbers = (channel.fileno(), lock, SOFT_AT_START)
     arguments = (str(_ROOT), str(data_dir.resolve()), *map(str, numbers), f"guardian-of-{node_name}")
     return subprocess.Popen(
@@ -43,8 +43,8 @@ def _spawn(data_dir: Path, node_name: str, channel: socket.socket, lock: int) ->
 class GuardianProcess(asyncio.Protocol):
     """A running guardian. Create it with `start`.
 
-    `on_message` gets each message of the guardian, except the first, which says that it is ready. `on_exit` is called
-    once, when a guardian that was ready has exited.
+    `on_message` gets each message from the guardian, except the initial "ready". `on_exit` is called once, when the
+    guardian exits. It is not called if the guardian exits before it is ready.
     """
 
     def __init__(
@@ -100,7 +100,7 @@ class GuardianProcess(asyncio.Protocol):
         return self._process.pid
 
     def send(self, message: dict[str, Any]) -> None:
-        """Send a message. The guardian wakes only once for all messages of one turn of the event loop."""
+        """Send a message. Messages of one event loop iteration are batched, so the guardian wakes only once."""
         if not self._unsent:
             asyncio.get_running_loop().call_soon(self._flush)
         self._unsent.append(encode(message))

@@ -40,7 +40,7 @@ class Launch(TypedDict):
     #: The attempt's own deadlines for TERM and KILL, in monotonic seconds. Empty: the attempt has the deadlines of the
     #: lease, or none if `keep` is true.
     until: list[float]
-    #: True: prepare the attempt now and start it at the message `release`.
+    #: True: prepare the attempt now, and start it when the message `release` arrives.
     held: bool
     #: Maximum number of processes that the attempt may have at a time.
     processes: int
@@ -67,11 +67,11 @@ class Ended(TypedDict):
     output_tail: str
     #: True: the attempt was ended because its own deadline (`until`) passed.
     deadline_passed: NotRequired[bool]
-    #: True: it is certain that the attempt's command or Python job has not begun.
+    #: True: it is certain that the attempt's command or Python job never began to run.
     never_started: NotRequired[bool]
     #: The result for later steps of the flow, as a JSON object. Empty: none.
     result: NotRequired[str]
-    #: Processor time of all processes of the attempt, and the largest memory that one process used. 0: unknown.
+    #: Total CPU time of the attempt's processes, and the highest peak memory of any one of them. 0: unknown.
     cpu_ms: NotRequired[int]
     peak_bytes: NotRequired[int]
 

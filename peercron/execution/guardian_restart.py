@@ -41,10 +41,10 @@ class GuardianRestarter:
     """Sends messages to the current guardian, and restarts it when needed.
 
     Args:
-        on_message: gets each message of a guardian about an attempt or a worker.
+        on_message: gets each message from the guardian about an attempt or a worker.
         on_dead: is called when a guardian and all processes of its attempts are dead.
         on_ready: is called when the replacement of a dead guardian is ready.
-        is_needed: returns whether there are attempts. Only then is the guardian pinged.
+        is_needed: returns whether any attempt is running. The guardian is pinged only while this is true.
     """
 
     def __init__(
@@ -97,7 +97,10 @@ class GuardianRestarter:
             raise GuardianNotStarted(f"cannot start the guardian of the jobs: {reason}") from error
 
     def send(self, message: dict[str, Any]) -> bool:
-        """Send a message to the guardian. Returns False if no guardian runs now; `on_ready` announces the next one."""
+        """Send a message to the guardian. Returns False, and drops the message, if no guardian is running.
+
+        In that case, `on_ready` is called when the next guardian is ready.
+        """
         if self._guardian is None:
             return False
         self._guardian.send(message)
@@ -176,7 +179,7 @@ class GuardianRestarter:
         return pause_s
 
     async def _clean_up(self) -> None:
-        """Wait until all processes of the dead guardian's attempts are dead, and report that."""
+        """Wait until all processes of the dead guardian's attempts are dead, then call `on_dead`."""
         os.close(await asyncio.to_thread(claim_guardian_lock, self._data_dir))
         self._on_dead()
 
@@ -201,7 +204,8 @@ class GuardianRestarter:
     def _ping(self) -> None:
         """Ping the guardian, or replace it after too many unanswered pings.
 
-        This counts pings instead of seconds, because the guardian gets no pings while this process is stopped.
+        The limit is a number of pings, not a time. Otherwise a pause of this process (SIGSTOP), during which it sends
+        no pings, would count against the guardian.
         """
         self._ping_timer = None
         if self._guardian is None or not self._is_needed():

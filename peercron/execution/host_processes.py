@@ -1,7 +1,7 @@
-"""The host's process table, and signals that cannot hit a process that reuses a pid.
+"""Reads the host's process table, and signals processes without hitting another process that has reused the pid.
 
-Of each process, only the files `stat`, `children` and `comm` in /proc are read. Unlike `environ` and `cmdline`, they
-never block on a process that hangs.
+This module reads only the files `stat`, `children` and `comm` in /proc/PID. Reading them never blocks, whereas reading
+`environ` or `cmdline` can block if the process hangs.
 """
 
 from __future__ import annotations
@@ -100,7 +100,8 @@ def descendants(root: int) -> list[Process]:
 
     Most kernels list the children of each process. On other kernels, this reads the whole process table.
 
-    A child may be missing if its sibling ends at the same moment. So send a signal repeatedly to reach all descendants.
+    The result may lack a child whose sibling exits at the same moment. So a caller that must signal all descendants has
+    to call this function repeatedly.
     """
     if not _HAS_CHILDREN_FILES:
         return descendants_in(process_table(), root)
@@ -168,7 +169,7 @@ def _try_signal(send: Callable[[int, int], None], target: int, signum: int) -> b
 
 
 def send_signal_to_all(processes: Iterable[Process], signum: int) -> None:
-    """Send a signal to each process. Also continue stopped processes, which could not handle the signal otherwise."""
+    """Send a signal to each process. Unless it is KILL, also send SIGCONT so that a stopped process can handle it."""
     for process in processes:
         if send_signal(process, signum) and signum != signal.SIGKILL:
             send_signal(process, signal.SIGCONT)

@@ -4,7 +4,7 @@ A node that was stopped (SIGSTOP) cannot end its calls in time, and a request th
 each HTTP request has headers with the run id and the fencing token. These headers let the server recognize a repeated
 or late request.
 
-Deadlines count the time that the host is suspended, because the rest of the cluster counts it too.
+The clock for deadlines keeps running while the host is suspended, because time also passes for the rest of the cluster.
 """
 
 from __future__ import annotations
@@ -62,7 +62,8 @@ class HttpAttempts:
     """The HTTP calls and TCP exchanges of a node. `on_started` and `on_finished` are called in the event loop and must
     not raise.
 
-    `outputs` is the folder for the responses. None: only the end of each response is kept.
+    `outputs` is the folder for the responses. If it is None, no files are written, and only the last bytes of each
+    response are kept, in `AttemptResult.output_tail`.
     """
 
     def __init__(
@@ -96,7 +97,7 @@ class HttpAttempts:
         self._work[key].add_done_callback(lambda work: self._finish(call, work))
         if spec.until is None and now >= self._stop_at:
             self._end(call, AttemptState.LOST, reasons.not_started(reasons.NO_LEASE))
-        # A check looks at all calls. So leave it to the timer, unless the timer is too late for this call.
+        # `_end_late_calls` scans all calls. So run it now only if this call must end before the timer would fire.
         ends_at = self._end_of(call)
         if ends_at <= now or ends_at < self._check_at:
             self._end_late_calls()

@@ -11,7 +11,7 @@ from peercron.core.model.task_kinds import HttpTask
 
 
 def flaw_of_response(task: HttpTask, body: bytes, charset: str | None) -> str:
-    """Return how the body differs from what the task expects. Empty: the body has everything.
+    """Return how the body differs from what the task expects, or "" if it meets all expectations.
 
     >>> flaw_of_response(HttpTask("GET", "http://x/", expect_body="done"), b"failed", None)
     "does not contain 'done'"
@@ -30,16 +30,16 @@ def flaw_of_response(task: HttpTask, body: bytes, charset: str | None) -> str:
 
 def _decode(body: bytes, charset: str | None) -> str:
     with suppress(LookupError, UnicodeError):
-        # Python also knows encodings of host names. Decoding a large body as punycode would take minutes.
+        # Ignore the charset punycode, which is meant for host names: decoding a large body with it would take minutes.
         if charset and codecs.lookup(charset).name != "punycode":
             return body.decode(charset, "replace")
     return body.decode(errors="replace")
 
 
 def _difference(expected: Any, found: Any, place: str) -> str:
-    """Describe the first value that differs. Empty: none.
+    """Describe the first value in `found` that differs from `expected`, or return "" if none differs.
 
-    An object may also have keys that are not expected, unless the object is in a list.
+    An object in `found` may have extra keys. But objects inside a list must match exactly.
     """
     if isinstance(expected, dict) and isinstance(found, dict):
         for key, value in expected.items():

@@ -35,7 +35,7 @@ NOT_READ = b"\n... the rest of the response was not read ...\n"
 class Response(NamedTuple):
     #: HTTP status and reason phrase. If the body is not what the task expects, also what is wrong with the body.
     summary: str
-    #: Whether the task expects this response.
+    #: Whether the status and the body are what the task expects.
     ok: bool
 
 
@@ -72,14 +72,14 @@ def open_session() -> ClientSession:
 
 
 def open_socket(address: AddrInfoType) -> socket.socket:
-    """Open a socket whose connection ends if its peer is gone. aiohttp calls this for each connection."""
+    """Create a socket with TCP keepalive, which detects a dead peer. aiohttp calls this for each connection."""
     opened = socket.socket(*address[:3])
     keep_alive(opened)
     return opened
 
 
 async def send_request(session: ClientSession, task: HttpTask, env: Mapping[str, str], received: bytearray) -> Response:
-    """Make the request of a task and follow redirects. `received` gets the body of the response as it comes.
+    """Make the request of a task and follow redirects. The response body is appended to `received` as it arrives.
 
     A redirect may lead to http or https, but not from https to http. The headers in _PRIVATE are not sent to another
     scheme, host or port.

@@ -21,10 +21,10 @@ class ExecutionConfig:
     node_name: str
     #: Modules with job classes (`--import`).
     modules: tuple[str, ...] = ()
-    #: Patterns for the names of the node's environment variables that these modules get (`--import-env`). "*": all but
-    #: PEERCRON_*.
+    #: Name patterns that select which of the node's environment variables the job modules get (`--import-env`). "*"
+    #: selects all except PEERCRON_*.
     import_env: tuple[str, ...] = ()
-    #: CA file for this node's HTTPS address, which commands and job classes call.
+    #: CA file with which commands and job classes verify this node's certificate when they call its HTTPS API.
     ca: Path | None = None
     #: Maximum number of attempts that run at a time.
     running_max: int = RUNNING_MAX
@@ -56,7 +56,7 @@ class AttemptSpec:
     kill_grace_ms: int
     #: The PEERCRON_* variables and TRACEPARENT. An HTTP call sends them as headers.
     env: Mapping[str, str]
-    #: True: the attempt goes on when the node's lease ends or its session is lost, but not when the node stops.
+    #: True: the attempt goes on when the node's lease ends or its session is lost. It still ends when the node stops.
     keep_on_disconnect: bool = False
     #: The last checkpoint that an earlier attempt has saved, as JSON. Empty: there is none.
     checkpoint: bytes = b""
@@ -112,7 +112,7 @@ class AttemptResult:
     never_started: bool = False
     #: The result for later steps of the flow, as a JSON object. Empty: none.
     result: str = ""
-    #: Processor time of all processes of the attempt, and the largest memory that one process used. 0: unknown.
+    #: Total CPU time of the attempt's processes, and the highest peak memory of any one of them. 0: unknown.
     cpu_ms: int = 0
     peak_bytes: int = 0
 

@@ -1,5 +1,6 @@
-"""A socket for messages in a selector loop. The guardian talks to its node through such a socket, and a shepherd to its
-worker.
+"""A non-blocking socket for messages in a selector loop.
+
+The guardian uses one to talk to its node. A shepherd uses one to talk to its worker.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ class LineSocket:
         selector.register(channel, self._events, self._handle_events)
 
     def send(self, message: object, *, at_once: bool = True) -> None:
-        """Send a message. With `at_once=False`, it is sent with the next message, which must follow soon."""
+        """Send a message. With `at_once=False`, only buffer it: the caller must then send another message soon."""
         if self._open:
             self._unsent += encode(message)
             if at_once:
@@ -63,7 +64,7 @@ class LineSocket:
             self._read()
 
     def _read(self) -> bool:
-        """Read once. Returns False if there is no more data now, or ever."""
+        """Read once. Returns False if no data is waiting, or if the socket is closed."""
         try:
             data = self._socket.recv(65_536)
             lines = self._lines.feed(data)

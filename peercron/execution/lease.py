@@ -1,7 +1,7 @@
 """The node's lease: how long its attempts may live. The guardian shares it with its shepherds in a page of memory.
 
 The node sends the deadlines in the time of CLOCK_MONOTONIC, which stops while the host is suspended. The guardian
-converts them to CLOCK_BOOTTIME, which goes on. So a laptop that wakes after an hour finds its lease ended.
+converts them to CLOCK_BOOTTIME, which keeps running. So when a laptop wakes after an hour, its lease has expired.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Deadlines(NamedTuple):
 def attempt_deadlines(launch: Launch, lease: Deadlines) -> Deadlines:
     """Return the deadlines of an attempt: its own (`until`), or else those of the lease.
 
-    An attempt that has none of its own and may outlive the lease (`keep`) has infinite deadlines.
+    If the attempt has no `until` and may outlive the lease (`keep`), both deadlines are infinite.
     """
     if launch["until"]:
         stop_at, kill_at = launch["until"]
@@ -58,7 +58,7 @@ class Lease:
         self.set(stop_at=-math.inf, kill_at=-math.inf)
 
     def set(self, *, stop_at: float, kill_at: float) -> None:
-        """Store new deadlines. KILL never comes before TERM."""
+        """Store new deadlines. If `kill_at` is earlier than `stop_at`, it is raised to `stop_at`."""
         # The doubles are aligned. So a reader sees the old or the new value of each, never a mixture.
         _PAIR.pack_into(self._page, 0, stop_at, max(stop_at, kill_at))
 

@@ -1,8 +1,8 @@
 """Makes sure that no process of an earlier guardian is alive before a new guardian starts.
 
 The guardian and its shepherds hold a lock, and a shepherd exits only when its attempt's processes are dead. A free lock
-therefore means that nothing is left. The exception is a shepherd that was killed: its processes hold no lock. The
-attempt records help to find these processes.
+therefore means that nothing is left. There is one exception: if a shepherd was killed, its attempt's processes may live
+on without holding the lock. This module finds them through the attempt records.
 
 Processes that a job keeps in the background are left alone. Their shepherd has released the lock.
 """
@@ -82,7 +82,10 @@ def _kill_lock_holder(lock: int) -> None:
 
 
 def kill_recorded(folder: Path) -> None:
-    """Kill all processes that the records in a folder describe, then remove the records. Raises DataDirError."""
+    """Kill all processes that the records in a folder describe, then remove the records.
+
+    Raises DataDirError if a process is still alive after LEFTOVER_KILL_S.
+    """
     records = _read_records(folder)
     deadline, backoff = now() + LEFTOVER_KILL_S, KillBackoff()
     while left := _recorded_processes(records.values()):

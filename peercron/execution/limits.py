@@ -10,9 +10,9 @@ from peercron.core.limits import (
     RESULT_BYTES_MAX,
 )
 
-#: The leader gives a node at most `runs_max` attempts. The node may run this many more: those that it starts itself in
-#: mode slice, and those that have outlived their session. It reports any further attempt as lost, so that another node
-#: can run it.
+#: How many attempts a node may run on top of the `runs_max` attempts that the leader may give it. The extra room is
+#: for attempts that the node starts itself in mode slice, and for attempts that have outlived their session. The node
+#: reports any further attempt as lost, so that another node can run it.
 RUNNING_MAX = NODE_RUNS_MAX
 #: Maximum number of attempts that run on a node at a time, whatever its `runs_max` is.
 RUNNING_MAX_MAX = NODE_RUNS_MAX_MAX
@@ -23,8 +23,8 @@ TASK_COUNT_S = 0.1
 #: How often the guardian counts the processes of each attempt. If the host's number of tasks has grown so much that an
 #: attempt may be close to its limit, the guardian counts at once.
 PROCESS_COUNT_S = 5.0
-#: If the kernel cannot enforce `memory_max`, the shepherd adds up the memory of its attempt at this interval. The
-#: interval grows if the shepherd would spend more than MEMORY_COUNT_SHARE of its time on this.
+#: If the kernel cannot enforce `memory_max`, the shepherd measures its attempt's memory at this interval. The interval
+#: grows if measuring would take more than the fraction MEMORY_COUNT_SHARE of the shepherd's time.
 MEMORY_COUNT_S = 0.1
 MEMORY_COUNT_SHARE = 0.05
 #: When a command has exited, its other processes have this long to exit by themselves.
@@ -46,11 +46,11 @@ SWEEP_ROUNDS_MAX = 8
 ENDED_REMEMBERED_MAX = 4 * RUNNING_MAX_MAX
 #: Maximum size of a message between node and guardian.
 LINE_BYTES_MAX = 4 * 1024 * 1024
-#: Maximum size of a message from the guardian to a running shepherd. For a larger attempt, the guardian forks a new
-#: shepherd, which needs no message: it has a copy of the guardian's memory.
+#: Maximum size of a message from the guardian to a running shepherd. If the description of an attempt is larger, the
+#: guardian forks a new shepherd. That one needs no message, because it has a copy of the guardian's memory.
 ASSIGNMENT_BYTES_MAX = 256 * 1024
-#: Maximum size of a message from a shepherd to the guardian. The longest result and the end of the output must fit in,
-#: although each of their bytes can take 6 bytes in JSON.
+#: Maximum size of a message from a shepherd to the guardian. It must hold the longest result and the longest output
+#: tail, even if JSON escapes each of their bytes as 6 bytes.
 REPORT_BYTES_MAX = 192 * 1024
 #: Number of workers that have imported the job classes and wait for an attempt. When one of them gets an attempt, the
 #: node starts another worker.
@@ -74,14 +74,15 @@ MESSAGES_PER_TURN_MAX = 8
 #: Maximum length of the text that says why an attempt ended as it did.
 REASON_CHARS_MAX = 500
 
-#: Maximum sizes of an output file and its parts: the beginning, one line about the dropped bytes, and the end.
+#: Maximum sizes of an output file and its three parts: the beginning of the output (HEAD), a line that says how many
+#: bytes were dropped (GAP_LINE), and the end of the output (END).
 OUTPUT_FILE_BYTES_MAX = 1024 * 1024
 OUTPUT_END_BYTES_MAX = 64 * 1024
 OUTPUT_GAP_LINE_BYTES_MAX = 256
 OUTPUT_HEAD_BYTES_MAX = OUTPUT_FILE_BYTES_MAX - OUTPUT_END_BYTES_MAX - OUTPUT_GAP_LINE_BYTES_MAX
 #: Maximum number of bytes of output that are read at once.
 OUTPUT_CHUNK_BYTES = 64 * 1024
-#: Maximum number of output files, without those of running attempts. The setting `output_max` limits their total size.
+#: Maximum number of output files, not counting running attempts. The setting `output_max` limits their total size.
 OUTPUT_FILES_MAX = 10_000
 #: The node removes old output files each time this many attempts have ended.
 OUTPUT_PRUNE_EVERY = 200
@@ -104,7 +105,7 @@ TCP_ANSWER_S_MAX = 60.0
 CONNECT_S_MAX = 30.0
 #: TCP keepalive: after KEEPALIVE_IDLE_S of silence, the kernel probes a connection every KEEPALIVE_INTERVAL_S. It
 #: closes the connection after KEEPALIVE_PROBES unanswered probes. It also closes the connection if sent data stays
-#: unacknowledged for as long as the silence and the probes take together.
+#: unacknowledged for KEEPALIVE_IDLE_S + KEEPALIVE_PROBES * KEEPALIVE_INTERVAL_S (2 minutes).
 KEEPALIVE_IDLE_S = 60
 KEEPALIVE_INTERVAL_S = 15
 KEEPALIVE_PROBES = 4
@@ -114,8 +115,8 @@ SAVE_OUTPUT_S_MAX = 1.0
 #: Pause before KILL is sent again, if processes are still alive. It doubles from the minimum to the maximum.
 SWEEP_S_MIN = 0.02
 SWEEP_S_MAX = 1.0
-#: Longest sleep of the guardian, and longest timer of the node, before they check the deadlines of attempts again. The
-#: deadlines count the time that the host is suspended, but sleeps and timers do not.
+#: The guardian and the node check the deadlines of attempts at least this often. Sleeps and timers stop while the host
+#: is suspended, but the clock for deadlines keeps running. So a longer sleep could overshoot a deadline by far.
 WAIT_S_MAX = 1.0
 #: How long the guardian waits for a shepherd's report after the last process of the attempt died. Then it kills the
 #: shepherd, which probably waits for a disk that hangs.

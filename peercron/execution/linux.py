@@ -1,6 +1,6 @@
 """Linux system calls, most of which Python's standard library does not have.
 
-Some of the functions are not essential, and the kernel may refuse them. These raise no errors.
+Some of the functions are best-effort: they raise no error if the kernel refuses the call.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def become_subreaper() -> None:
 def die_with_parent() -> None:
     """Let the kernel send KILL to this process when its parent dies.
 
-    A change of the user resets this, so change the user first.
+    Switching to another user clears this setting, so call this function after the switch.
     """
     _libc.prctl(PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
 
@@ -74,9 +74,10 @@ def set_oom_score(score: str) -> str | None:
 
 
 def file_in_memory(content: bytes) -> int:
-    """Return the descriptor of a new file without a name, from which this content can be read.
+    """Create an anonymous in-memory file that holds `content`, and return its descriptor.
 
-    Every user can open it again through /dev/stdin, so it also serves a command that runs as another user.
+    The file is meant as a command's standard input. The command can reopen it as /dev/stdin, even if it runs as another
+    user.
     """
     descriptor = os.memfd_create("peercron-input")
     with open(descriptor, "wb", closefd=False) as file:
@@ -86,7 +87,7 @@ def file_in_memory(content: bytes) -> int:
 
 
 def close_all_but(*kept: int) -> None:
-    """Close all other descriptors of this process, or of this thread if it has its own table of open files.
+    """Close all descriptors except `kept`. If this thread has its own table of open files, only that table is affected.
 
     A shepherd must not keep the guardian's sockets open, or their peers would not notice that the guardian has died.
     """

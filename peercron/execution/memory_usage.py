@@ -8,7 +8,7 @@ from typing import Final
 
 from peercron.execution.host_processes import Process
 
-#: The sum of these fields of /proc/PID/status is an upper limit for the memory of a process.
+#: The sum of these fields of /proc/PID/status is an upper bound for the memory of a process.
 _MOST: Final = (b"VmRSS:", b"VmSwap:")
 #: The sum of these fields of /proc/PID/smaps_rollup is the exact memory of a process.
 _EXACT: Final = (b"Pss_Anon:", b"Pss_Shmem:", b"SwapPss:")
@@ -30,7 +30,10 @@ def exceed(processes: Iterable[Process], limit: int) -> bool:
 
 
 def _used(pid: int) -> int:
-    """Return the process's share of memory. If the exact share cannot be read, shared memory counts fully."""
+    """Return how many bytes of memory the process uses, with shared memory divided among the processes that share it.
+
+    If smaps_rollup cannot be read, shared memory is counted in full.
+    """
     exact = _read(pid, "smaps_rollup", _EXACT)
     return (_read(pid, "status", _FALLBACK) or 0) if exact is None else exact
 

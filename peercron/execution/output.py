@@ -1,7 +1,7 @@
 """The output of a command, in a file of limited size.
 
 The first part is written to the file as it comes. The last part is kept in memory and appended when the command ends.
-A job that writes gigabytes uses OUTPUT_FILE_BYTES_MAX of disk and OUTPUT_END_BYTES_MAX of memory.
+So even a job that writes gigabytes uses only OUTPUT_FILE_BYTES_MAX of disk and OUTPUT_END_BYTES_MAX of memory.
 """
 
 from __future__ import annotations
@@ -68,10 +68,13 @@ class Output:
         return text_tail(kept, before=self._size - len(kept))
 
     def _mark_loss(self, file: int) -> None:
-        """Overwrite the last bytes of the file with a note about the loss. A full disk would have no room for more."""
+        """Write a note into the file that the rest of the output is lost.
+
+        The note overwrites the last bytes, because the disk may be too full to append to the file.
+        """
         mark = f"\n... the rest of the output is lost: {self.error} ...\n".encode()
         with contextlib.suppress(OSError):
-            # If the file is empty, it must stay empty. Users then see the tail of the output, which the cluster keeps.
+            # Leave an empty file empty, so that users are shown the output tail that the cluster keeps instead.
             if size := os.fstat(file).st_size:
                 os.pwrite(file, mark, max(0, size - len(mark)))
 
@@ -113,7 +116,7 @@ def text_tail(data: bytes, before: int = 0, limit: int = OUTPUT_TAIL_BYTES_MAX) 
         excess = len(text.encode()) - room
         if excess <= 0:
             return _CUT_LINE.format(before + start) + text
-        # Each byte left out shortens the text by at most 3 bytes: an invalid byte becomes U+FFFD, which has 3.
+        # Skip excess / 3 bytes, rounded up: one byte of `data` takes up to 3 bytes in the text (U+FFFD, if invalid).
         start += (excess + 2) // 3
 
 
@@ -127,7 +130,7 @@ def shorten_tail(tail: str, limit: int) -> str:
 
 
 def split_tail(tail: str) -> tuple[int, str]:
-    """Return how many bytes of the output are missing before a tail, and the tail without the line that says so.
+    """Return (number of bytes missing before the tail, the tail without its line "... N bytes before this ...").
 
     >>> split_tail(text_tail(b"x" * 5_000))[0]
     2998

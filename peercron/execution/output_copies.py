@@ -21,7 +21,9 @@ PRUNE_EVERY = 100
 
 
 class OutputCopies:
-    """The compressed outputs that this node keeps for other nodes. Old ones are removed by the same rules as its own.
+    """The compressed outputs that this node keeps for other nodes.
+
+    Old copies are removed by the same rules as the node's own outputs.
 
     `bytes_max`: maximum total size of the copies.
     """
@@ -69,8 +71,9 @@ def archive_path(archive: Path, run: Run, token: int) -> Path:
 
 
 def write_whole(path: Path, data: bytes) -> None:
-    """Write a file that only its owner can read. The file has a temporary name until it is complete. After an error,
-    the temporary file is removed.
+    """Write a file atomically, readable only by its owner.
+
+    The data goes to a temporary file, which is renamed when it is complete, or removed after an error.
     """
     part = path.with_name(f"{path.name}.part")
     descriptor = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)

@@ -36,8 +36,8 @@ def remove_expired(
 ) -> int:
     """Remove the files that are beyond the age limit or the size limit of their job. Returns how many were removed.
 
-    `limits_of` returns the limits of a job, given its uid. `keep_ms` is the age limit of jobs that have none of their
-    own. 0: no limit. Files named in `keep` stay and do not count.
+    `limits_of` returns the limits of a job, given its uid. `keep_ms` is the default age limit (0: no limit), for jobs
+    that do not set their own. Files named in `keep` stay and do not count.
     """
     removed: list[_OutputFile] = []
     for uid, files in _files_of_jobs(folder, keep).items():

@@ -13,7 +13,7 @@ from urllib.parse import unquote
 
 from peercron.execution.output_copies import SUFFIX
 
-#: Maximum length of a line in the results. Of a longer line, only the part around the text is returned.
+#: Maximum length of a line in the results. A longer line is cut down to the part around the match.
 LINE_CHARS_MAX = 500
 
 
@@ -65,7 +65,7 @@ def _content(path: str) -> bytes:
 
 
 def _lines(data: bytes, sought: bytes) -> Iterator[str]:
-    """Yield each line that contains the bytes, once. Of a long line, yield only the part around them."""
+    """Yield each line that contains `sought`, once. A long line is cut down to the part around the match."""
     at = data.find(sought)
     while at >= 0:
         start, end = data.rfind(b"\n", 0, at) + 1, data.find(b"\n", at)

@@ -1,7 +1,7 @@
 """Starts a program with posix_spawn(3). This is faster than a fork, because it copies no page tables.
 
-Programs that `os.posix_spawn` starts ignore the signals 32 and 33. To prevent that, `setsigdef` must list both signals,
-but Python drops them from the list. So this module calls the C library itself.
+This module calls the C library directly, because `os.posix_spawn` starts programs with the signals 32 and 33 ignored.
+Listing both signals in `setsigdef` would prevent that, but Python drops them from the list.
 """
 
 from __future__ import annotations

@@ -44,7 +44,7 @@ class _RunningAttempt:
     spec: AttemptSpec
     #: The message that starts the attempt. None: the message was sent to a guardian.
     unsent: dict[str, Any] | None
-    #: True: the guardian has not started the attempt, because the lease had ended. It starts with the next lease.
+    #: True: the guardian did not start the attempt, because the lease had ended. The next `set_lease` relaunches it.
     waits_for_lease: bool = False
     #: True: the guardian was asked to end the attempt.
     is_ending: bool = False
@@ -104,7 +104,7 @@ class CommandAttempts:
             self.workers.refill()
 
     def release(self, run_id: str, token: int) -> None:
-        """Start the command of an attempt that was only prepared until now, because its `spec.held` is True."""
+        """Start the command of a held attempt (`spec.held`), which has so far only been prepared."""
         key = file_stem(run_id, token)
         if key in self._running:
             self.guardian.send({"do": "release", "key": key})

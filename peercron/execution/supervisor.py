@@ -151,8 +151,8 @@ class Supervisor:
     async def kill_all(self, reason: str) -> None:
         """End all attempts that do not outlive a session, and wait until they are dead.
 
-        Call this when the session was lost. Attempts that do not end by themselves are dead soon after the lease's
-        deadline for KILL.
+        Call this when the session was lost. Processes that do not exit after TERM get KILL at the lease's KILL deadline
+        at the latest, and are dead soon afterwards.
         """
         self._end_held(AttemptState.LOST, reason, list(self._ready))
         self._commands.end_all(reason)
@@ -177,9 +177,9 @@ class Supervisor:
     async def scan(self, *, renew_workers: bool = False) -> list[ImportedModule]:
         """Import the configured modules in a new process, and return what each defines, or why it failed.
 
-        The import begins when the node has a lease. After it, workers are started for later attempts. With
-        `renew_workers`, they replace the waiting workers, which may have imported older code. Running attempts are not
-        affected.
+        The import waits until the node has a lease. After the import, workers are started for later attempts. With
+        `renew_workers`, the waiting workers are ended first, because they may have imported older code. Running
+        attempts are not affected.
         """
         found = await self._commands.workers.scan(self._modules)
         if renew_workers:
@@ -206,7 +206,7 @@ class Supervisor:
             self.on_ready(*key)
 
     def _end_held(self, outcome: AttemptState, reason: str, keys: list[tuple[str, int]]) -> None:
-        """End the attempts in `keys` that still wait for their release. The guardian does this for commands."""
+        """End the attempts in `keys` that still wait for their release. Held commands are left to the guardian."""
         for key in keys:
             spec = self._ready.pop(key, None)
             if spec is not None and not isinstance(spec.task, CommandTask):

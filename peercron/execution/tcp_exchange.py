@@ -25,7 +25,9 @@ class Exchange(NamedTuple):
 async def exchange(task: TcpTask, received: bytearray, *, has_timeout: bool = False) -> Exchange:
     """Perform the exchange. If the task expects no answer, the exchange succeeds when the peer has received all data.
 
-    `received` gets the answer as it comes. With `has_timeout`, the caller limits the time of the whole exchange.
+    The answer is appended to `received` as it arrives. Pass `has_timeout` if the caller enforces its own time limit;
+    otherwise sending and reading are limited to TCP_ANSWER_S_MAX.
+
     Raises OSError if the connection cannot be opened or breaks.
     """
     try:
@@ -56,8 +58,8 @@ async def exchange(task: TcpTask, received: bytearray, *, has_timeout: bool = Fa
 async def _wait_until_received(writer: asyncio.StreamWriter) -> None:
     """Wait until the peer's kernel has acknowledged all data.
 
-    If the connection were closed earlier, data could be lost: when the peer has sent something that nobody has read,
-    such as a greeting, closing drops all data that this host has not sent yet.
+    Closing the connection earlier could lose data. If the socket has unread input, such as a greeting from the peer,
+    the kernel discards all unsent data on close.
     """
     connection = writer.get_extra_info("socket")
     while any(fcntl.ioctl(connection, termios.TIOCOUTQ, bytes(struct.calcsize("i")))):

@@ -39,7 +39,7 @@ class Termination:
     def advance(self, now: float, kill_at: float) -> None:
         """Send the signal that is due. A later call may give an earlier `kill_at`."""
         if now < kill_at:
-            if not self._term_sent:  # only once: a second TERM would hit the processes that clean up after the first
+            if not self._term_sent:  # only once: a second TERM would interrupt the cleanup that the first one started
                 send_signal_to_all(descendants(self._root), signal.SIGTERM)
             self._term_sent = True
             self.wake_at = kill_at

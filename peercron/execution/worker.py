@@ -52,7 +52,10 @@ log = logging.getLogger(__name__)
 
 
 class ShepherdSocket:
-    """The socket to the shepherd. It is moved from standard input, so that children of the job do not inherit it."""
+    """The socket to the shepherd.
+
+    The worker gets it as standard input, and moves it to another descriptor so that child processes do not inherit it.
+    """
 
     def __init__(self) -> None:
         self._socket = socket.socket(fileno=os.dup(0))
@@ -137,7 +140,7 @@ def _scan(work: dict[str, Any], shepherd: ShepherdSocket) -> None:
 
 
 def _import_jobs(module: str) -> dict[str, Any]:
-    """Return the jobs of a module as `document`, or the `problem` and its `traceback`."""
+    """Import a module. Returns {"document": its jobs}, or on failure a dict with "problem" and maybe "traceback"."""
     try:
         return {"document": class_loader.document(module)}
     except class_loader.JobClassNotFound as error:  # the message says everything: no traceback

@@ -41,15 +41,15 @@ _PROGRAM = (
     " from peercron.execution.worker import main; main(json.loads(sys.argv[2]))"
 )
 _GRACE_S = 10.0
-#: Python jobs get these variables of the node even without --import-env. They say where code is, and are no secrets.
+#: Python jobs get these variables of the node even without --import-env. They only locate code and hold no secrets.
 ALWAYS_IMPORTED: Final = ("DJANGO_SETTINGS_MODULE", "PYTHONPATH")
 
 
 def _search_path() -> list[str]:
     """Return the entries of `sys.path` as absolute paths, and the working directory.
 
-    `python -m peercron` can import modules from the working directory, but the installed script `peercron` cannot.
-    Workers can in both cases.
+    `python -m peercron` has the working directory in `sys.path`, but the installed script `peercron` does not. Adding
+    it here lets workers import modules from that directory, however the node was started.
     """
     try:
         cwd = os.getcwd()
@@ -61,8 +61,8 @@ def _search_path() -> list[str]:
 def _import_environment(patterns: Iterable[str], node: Mapping[str, str]) -> dict[str, str]:
     """Return the variables of the node whose names match a pattern, and those in ALWAYS_IMPORTED.
 
-    Variables that begin with PEERCRON_ have settings and secrets of the node. So a pattern with a wildcard does not
-    include them. Only a pattern that is the full name does.
+    Variables that begin with PEERCRON_ hold settings and secrets of the node. So wildcards never match them: such a
+    variable is included only if `patterns` has its exact name.
 
     >>> _import_environment(["SHOP_*", "*_URL"], {"SHOP_ID": "7", "PEERCRON_URL": "x", "HOME": "/", "PYTHONPATH": "/a"})
     {'SHOP_ID': '7', 'PYTHONPATH': '/a'}
@@ -165,7 +165,7 @@ class WorkerPool:
             await asyncio.to_thread(path.unlink, missing_ok=True)
 
     def handle_message(self, message: dict[str, Any]) -> bool:
-        """Handle a message of the guardian about a worker or an import. Returns False if it is about an attempt."""
+        """Handle a guardian message about a worker or an import. Returns False for a message about an attempt."""
         key = message["key"]
         if key in self._scans and message["is"] == "ended" and not self._scans[key].done():
             self._scans[key].set_result(message)
@@ -199,7 +199,7 @@ class WorkerPool:
             self._pause_timer.cancel()
 
     def _on_worker_died(self, message: dict[str, Any]) -> None:
-        """Start the next worker after a pause: the imports have probably killed this one, and would kill the next."""
+        """Pause before starting the next worker. An import probably killed this worker, and would kill the next too."""
         if self._pause_timer is not None or not self._modules:
             return
         tail = message["output_tail"].strip().rpartition("\n")[2]

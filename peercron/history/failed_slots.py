@@ -14,8 +14,8 @@ from peercron.history.schema import OUTCOMES, UNSERVED
 _FAILED: Final = (RunState.FAILED, RunState.TIMED_OUT, RunState.LOST)
 _MISSED: Final = (OUTCOMES.index(RunState.MISSED), UNSERVED)
 _NUMBERS: Final = ", ".join(map(str, [*(OUTCOMES.index(outcome) for outcome in _FAILED), *_MISSED]))
-#: The usual duration of a job is computed from its newest successes, at most DURATIONS_COMPARED. A job with fewer than
-#: DURATIONS_MIN successes has no usual duration.
+#: The usual duration of a job is computed from its last DURATIONS_COMPARED successful runs. A job with fewer than
+#: DURATIONS_MIN successful runs has no usual duration.
 DURATIONS_COMPARED: Final = 100
 DURATIONS_MIN: Final = 5
 

@@ -34,8 +34,8 @@ JOBS_REMEMBERED_MAX: Final = 10_000
 #: A query checks its time limit after this many steps of SQLite's virtual machine.
 _STEPS: Final = 100_000
 
-#: Adds a run. If the run is already in the file, only its missing details are added. Details are missing if the run
-#: came from the ledger.
+#: Adds a run. If the run is already in the file, only its missing details are added. A row that came from the ledger
+#: lacks such details, for example the start time and the exit code.
 _ADD_RUN: Final = """
 INSERT INTO runs (job, slot_ms, name, manual, outcome, ended_ms, started_ms, attempts, exit_code, cpu_ms, peak_bytes,
   nodes, reason, flow, last_line, token)
@@ -50,7 +50,7 @@ WHERE started_ms IS NULL AND excluded.started_ms IS NOT NULL
 class Gap(NamedTuple):
     """A period of time. Runs that ended in this period may be missing in the file, or lack their duration.
 
-    `final`: True if no other node has these runs either.
+    `final`: True if no other node has these runs either, so the gap cannot be filled.
     """
 
     from_ms: int
@@ -141,8 +141,9 @@ class HistoryFile:
     def add(self, rows: Iterable[Unwritten], through_ms: int | None = None) -> None:
         """Add rows in one transaction. A row that is already in the file gets only the details that it lacks.
 
-        `through_ms`: with these rows, the file has every run and slot that ended at this instant or earlier, except in
-        the periods that `add_gap` has recorded. None: some may still come.
+        `through_ms`: the instant up to which the file is complete once these rows are added. The file then has every
+        run and slot that ended at or before this instant, except in the periods that `add_gap` has recorded. Pass None
+        to leave `self.through_ms` unchanged, for example if more rows are still to come.
         """
         with self._transaction() as connection:
             runs, incidents = [], []
@@ -186,7 +187,8 @@ class HistoryFile:
     def trim(self, now_ms: int, keep_ms_of: Callable[[str], int] = lambda _key: 0) -> int:
         """Delete rows beyond the limits. Returns the number of deleted runs. Slots that got no run count as runs.
 
-        `keep_ms_of` returns how long the history of a job is kept, given its key. 0: as long as `retention` says.
+        `keep_ms_of` returns how long the history of a job is kept, given its key. If it returns 0,
+        `retention.keep_ms` applies.
         """
         connection = self._connected()
         keys = connection.execute("SELECT id, key FROM jobs").fetchall()

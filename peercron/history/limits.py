@@ -11,11 +11,11 @@ WAITING_MAX: Final = 50_000
 ROWS_PER_WRITE_MAX: Final = 5_000
 #: Maximum number of rows in one page when a node copies the history of another node.
 ROWS_PER_COPY_MAX: Final = 2_000
-#: Minimum free space of the disk: in bytes, or as a share of a small disk. With less free space, the node adds nothing
-#: to the file. The space is left for the log, because a node that cannot write its log stops.
+#: The node adds rows to the file only while the disk has FREE_BYTES_MIN free, or the fraction FREE_SHARE_MIN of its
+#: size if that is less. This space is reserved for the Raft log, because a node that cannot write its log stops.
 FREE_BYTES_MIN: Final = 100 << 20
 FREE_SHARE_MIN: Final = 0.05
-#: When the file is larger than its limit, rows are deleted down to this share of the limit.
+#: When the file is larger than its limit, rows are deleted until the data takes only this fraction of the limit.
 TRIMMED_SHARE: Final = 0.95
 #: Size of the page cache of the connection that writes, and the size to which SQLite shrinks its write-ahead log.
 CACHE_KIB: Final = 8_192

@@ -24,7 +24,7 @@ _PLACE: Final = "ended_ms, outcome, job, slot_ms, name"
 
 
 class Place(NamedTuple):
-    """The place of a row in the list of all rows. It stays the same when other rows are added or deleted."""
+    """The sort key of a row, used as a pagination cursor. It stays valid when other rows are added or deleted."""
 
     ended_ms: int
     outcome: int
@@ -72,8 +72,8 @@ def oldest_runs(connection: sqlite3.Connection, window: Window, limit: int, afte
 
 
 def _page(connection: sqlite3.Connection, condition: str, values: Sequence[Any], order: str, limit: int) -> Page:
-    # The inner query reads only an index, unless the window selects a node. In a single query, SQLite would also read
-    # rows that are not on the page.
+    # The subquery finds the page's rows from an index alone (unless the window filters by node), and only these rows
+    # are then read in full. Without the subquery, SQLite would also read rows that are not on the page.
     found = connection.execute(
         f"SELECT {', '.join(f'found.{column}' for column in Place._fields)}, {_COLUMNS}"  # noqa: S608
         f" FROM (SELECT {_PLACE} FROM runs WHERE {condition} ORDER BY {order} LIMIT ?) AS found"
@@ -133,7 +133,7 @@ def _row(
 
 
 def find_run(connection: sqlite3.Connection, run_id: str) -> HistoryRow | None:
-    """Return a run, or a slot that got no run. None: the file has neither."""
+    """Return the row with this run id, or None if there is none. The row may describe a slot that got no run."""
     uid, _, name = run_id.partition("/")
     which, value = ("slot_ms = ? AND name = ''", int(name)) if _SLOT.fullmatch(name) else ("name = ?", name)
     found = connection.execute(
@@ -161,12 +161,12 @@ def slots_of_job(
 
 
 def following_slot(connection: sqlite3.Connection, key: str, after_ms: int) -> HistoryRow | None:
-    """Return the first run or slot of a job after this instant. None: there is none yet."""
+    """Return the job's row with the earliest slot after `after_ms`, or None if there is none yet."""
     return next(iter(slots_of_job(connection, key, after_ms + 1, 1 << 60, 1)), None)
 
 
 def run_at(connection: sqlite3.Connection, job: int, slot_ms: int) -> HistoryRow | None:
-    """Return the newest run of a slot, or the slot itself if it got no run. None: the file has neither.
+    """Return the newest row of a slot, or None if it has none. The row is a run, or says that the slot got no run.
 
     `job`: the job's id in the table `jobs`.
     """
@@ -213,8 +213,8 @@ def gaps(connection: sqlite3.Connection, since_ms: int, until_ms: int) -> list[G
 def too_old_ms(connection: sqlite3.Connection, jobs: Collection[str] = ()) -> int:
     """Return the instant before which runs may be missing because of their age. 0: no run was deleted for its age.
 
-    A job with a longer `keep.history` may still have older runs than the other jobs. For such a job, this function
-    returns the end of its oldest run.
+    Normally this is the cutoff at which --keep-history last deleted runs. A job with a longer `keep.history` may still
+    have runs from before that cutoff. For such a job, the instant is the end of its oldest run.
 
     `jobs`: keys of the jobs to look at. If their instants differ, the latest is returned. Empty: all jobs.
     """
@@ -236,10 +236,10 @@ def _first_ended_ms(connection: sqlite3.Connection, key: str) -> int:
 
 
 def dropped_ms(connection: sqlite3.Connection, since_ms: int, jobs: Collection[str] = ()) -> int:
-    """Return the instant up to which runs of some jobs were deleted. 0: none from `since_ms` or later was deleted.
+    """Return the latest instant up to which runs of any of these jobs were deleted, or 0 if it is before `since_ms`.
 
-    Only two reasons count: the history file was too large, or the job has its own `keep.history`. `too_old_ms` covers
-    the runs that were deleted because of --keep-history.
+    This covers only runs that were deleted because the history file was too large, or because of the job's own
+    `keep.history`. For runs that were deleted because of --keep-history, see `too_old_ms`.
 
     `jobs`: keys of the jobs to look at. Empty: all jobs.
     """

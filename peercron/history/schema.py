@@ -20,8 +20,8 @@ UNSERVED: Final = len(OUTCOMES) - 1
 
 assert OUTCOMES[0] is RunState.SUCCEEDED, "successes must have number 0, which the index `troubles_by_end` leaves out"
 
-#: In the table `runs`, the rows of a job lie together, in order of their slots. There, `name` is the part of the run id
-#: after the slash. It is empty if that part is the slot.
+#: The table `runs` is clustered by job and slot. Its column `name` holds the part of the run id after the slash, or ""
+#: if that part equals `slot_ms`.
 TABLES: Final = """
 CREATE TABLE about (key TEXT PRIMARY KEY, value NOT NULL) WITHOUT ROWID;
 CREATE TABLE jobs (

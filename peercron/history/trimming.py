@@ -17,7 +17,8 @@ _ROUNDS_MAX: Final = 5
 def trim_by_age(connection: sqlite3.Connection, before_ms: int, own_before_ms: Mapping[int, int]) -> int:
     """Delete everything that ended before this instant. Returns the number of deleted runs.
 
-    `own_before_ms`: id in the table `jobs` -> the instant for this job, which has its own `keep.history`.
+    `own_before_ms` has the cutoffs of jobs with their own `keep.history`, by id in the table `jobs`. For these jobs, it
+    applies instead of `before_ms`.
     """
     own = json.dumps([*own_before_ms])
     condition = "ended_ms < ? AND job NOT IN (SELECT value FROM json_each(?)) ORDER BY ended_ms"
@@ -50,8 +51,9 @@ def _delete_where(connection: sqlite3.Connection, condition: str, *values: int |
 
 
 def trim_by_size(connection: sqlite3.Connection, bytes_max: int) -> int:
-    """Delete the oldest rows of the jobs with the most rows, until the file has room again. Returns the number of
-    deleted rows.
+    """Delete the oldest rows of the jobs with the most rows, until the data fits into `bytes_max`.
+
+    Returns the number of deleted rows.
     """
     deleted = 0
     for _ in range(_ROUNDS_MAX):  # the first round frees less than computed, because pages stay partly full
@@ -90,8 +92,9 @@ def used_bytes(connection: sqlite3.Connection) -> int:
 
 
 def _level(counts: list[int], excess: int) -> int:
-    """Return how many rows each job can keep if `excess` rows must be deleted in total. `counts`: rows of each job, the
-    largest number first.
+    """Return the highest cap on rows per job that deletes at least `excess` rows in total.
+
+    `counts` has the number of rows of each job, the largest first. In the example, a cap of 35 deletes 65 + 5 + 0 rows.
 
     >>> _level([100, 40, 10], 70)
     35
@@ -125,8 +128,9 @@ def _delete_oldest(connection: sqlite3.Connection, job: int, excess: int) -> int
 def _delete_jobs_without_runs(connection: sqlite3.Connection) -> None:
     """Delete the jobs that have no runs left, except those that queries still need.
 
-    A job's `dropped_ms` says up to when its runs were deleted. The table `about` holds such a time for the whole file.
-    If the job's time is later, the job is kept, so that queries can report its deleted runs as missing.
+    A job's `dropped_ms` says up to when its runs were deleted. The table `about` has a `dropped_ms` for the whole
+    file. If the job's `dropped_ms` is the later one, the job is kept, so that queries can report its deleted runs as
+    missing.
     """
     connection.execute(
         "DELETE FROM jobs WHERE NOT EXISTS (SELECT 1 FROM runs WHERE runs.job = jobs.id)"

@@ -26,8 +26,8 @@ _OF_JOB: Final = "job IN (SELECT id FROM jobs WHERE key = ?) AND slot_ms BETWEEN
 class Week(NamedTuple):
     """One week of a job.
 
-    Durations are those of successful runs, and `cpu_ms` is the average of these runs. A value is None if no run of the
-    week has it.
+    The durations and `cpu_ms` (an average) cover only successful runs. A field is None if no run of that week has a
+    measurement for it.
     """
 
     monday_ms: int

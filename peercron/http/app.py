@@ -82,8 +82,8 @@ from peercron.http.shared_state_feed import STATE_FEED, StateFeed
 from peercron.http.subrequests import check_inner_request
 from peercron.tls.certificates import NodeCertificates
 
-#: Each module has a table ROUTES. The order counts only for routes that begin with the same fixed path: the first one
-#: that matches a request handles it.
+#: Each module has a table ROUTES. The order matters only among routes with the same fixed path prefix: there, the first
+#: matching route handles the request.
 ROUTE_MODULES: tuple[ModuleType, ...] = (
     status,
     members,
@@ -124,8 +124,8 @@ ROUTES: tuple[Route, ...] = tuple(route for module in ROUTE_MODULES for route in
 BODY_BYTES_MAX = 1024 * 1024
 #: A JSON response to a GET request is compressed from this size on, if the client accepts compression.
 COMPRESSED_BYTES_MIN = 4 * 1024
-#: Maximum length of a request line. It is large, so that a request with a name that is too long usually reaches its
-#: route. Then the error can say that the name is too long.
+#: Maximum length of a request line. It is generous, so that a URL with an overlong name (of a job, for example) usually
+#: still reaches its handler, which can then give a precise error message.
 LINE_BYTES_MAX = 32 * 1024
 #: How long open responses (followed logs, blocking reads) may continue when the server stops.
 SHUTDOWN_S = 0.5
@@ -234,7 +234,7 @@ class Server:
         self.url = settings.http_url
 
     async def listen(self, host: str) -> None:
-        """Listen on `host`, besides the hosts of earlier calls. Raises OSError if the address is not available."""
+        """Start listening on `host`, in addition to any earlier hosts. Raises OSError if the address is unavailable."""
         await self._acceptor.listen(host, self._port)
 
     async def close(self) -> None:

@@ -1,8 +1,8 @@
 """Access control: access tokens with scopes, the root credential, and the credentials of running attempts.
 
-Most routes require a scope. While the cluster has no access tokens, nobody needs a scope. Otherwise the node checks the
-request against the tokens that it knows. This works without a leader, unless the node has just started and may not know
-the tokens yet. A linearizable read is checked again after the read barrier, against the newest tokens.
+Most routes require a scope. While the cluster has no access tokens, every request has all scopes. Otherwise the node
+checks the request against the tokens that it knows. This works without a leader, unless the node has just started and
+may not know the tokens yet. A linearizable read is checked again after the read barrier, against the newest tokens.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
 #: catch up with the cluster: at most CATCH_UP_TRIES times, each time at most this long.
 CATCH_UP_S: Final = 0.4
 CATCH_UP_TRIES: Final = 3
-#: Maximum duration of a look-up of the newest tokens. A token that is still unknown after the look-up is rejected.
+#: How long a request waits in a read barrier for the newest tokens. A token that is still unknown then is rejected.
 TOKEN_LOOKUP_S: Final = 1.0
 
 
@@ -59,10 +59,12 @@ class TokenSync:
         self._next: asyncio.Task[None] | None = None
 
     async def look_up(self, node: NodePort) -> None:
-        """Wait until this node knows every token that was created before this call. Returns also if no leader answers.
+        """Wait until this node knows every token that was created before this call.
 
-        Only one look-up runs at a time. All requests that come meanwhile share the next one. So requests with invalid
-        tokens cause little work, however many there are.
+        If no leader answers, this gives up without raising an error.
+
+        Only one look-up runs at a time, and all requests that arrive meanwhile share the next one. So even a flood of
+        requests with invalid tokens causes little work.
         """
         if self._next is None:
             self._next = asyncio.get_running_loop().create_task(self._look_up(node, self._current))
@@ -155,13 +157,13 @@ def authorize_again(request: web.Request) -> None:
 
 
 def scopes_of(request: web.Request) -> list[Scope]:
-    """Return the scopes that the sender of the request has. All, if the cluster has no access tokens."""
+    """Return the scopes of the request's sender. If the cluster has no access tokens, return all scopes."""
     known = node_of(request).access()
     return sorted(_caller(request, known).scopes if known.required else Scope)
 
 
 def caller_of(request: web.Request) -> str:
-    """Return the sender of the request, for the audit log. Empty: the sender did not have to identify itself."""
+    """Return the sender of the request for the audit log, or "" if the sender did not have to identify itself."""
     caller: str = request.get(CALLER, "")
     return caller
 
@@ -204,16 +206,17 @@ def _caller(request: web.Request, known: KnownTokens) -> Caller:
 
 
 def _run_of(request: web.Request) -> str | None:
-    """Return the run whose credential the request has. None: the request has no credential of a run."""
+    """Return the id of the run whose credential the request carries, or None if it carries no run credential."""
     node, shown = node_of(request), bearer_token(request)
     named = attempt_of_credential(shown, node.credential_key, node.settings.cluster) if shown else None
     return named[0] if named is not None else None
 
 
 def _running_attempt(node: NodePort, run_id: str, token: int) -> Caller:
-    """Return the caller for an attempt that is still alive.
+    """Return the `Caller` for a running attempt. Raises AttemptEnded if the attempt is no longer running.
 
-    The replicated state may lack an attempt of mode `slice`. Then only the node that runs it accepts its credential.
+    An attempt of mode `slice` may be missing from the replicated state. In that case, only the node that runs the
+    attempt accepts its credential.
     """
     run = node.state.runs.get(run_id)
     is_live = run is not None and run.live_attempt is not None and run.live_attempt.token == token
@@ -228,7 +231,7 @@ def authenticate_attempt(request: web.Request, run_id: str, token: int) -> str:
     """Check that the request has the PEERCRON_TOKEN of this attempt, so that no run can act for another one.
 
     Returns:
-        The id of the run that has the attempt: `run_id`, or that of one of its shards.
+        The id of the shard if the attempt belongs to a shard of the run, otherwise `run_id`.
     """
     node, shown = node_of(request), bearer_token(request)
     run_id = holder_of(node.state, run_id, token)

@@ -52,7 +52,7 @@ def main(data_dir: str, node: int, lock: int, open_files: int = 0) -> None:
     linux.lock_memory()
     set_time_slice(SHORT_NS)
     # A forked shepherd shares the guardian's memory until one of them writes to it. Garbage collection writes to all
-    # objects that are not frozen.
+    # objects that are not frozen. So freeze them, to keep their memory shared.
     gc.collect()
     gc.freeze()
     try:

@@ -12,7 +12,7 @@ from peercron.execution.termination import KillBackoff
 
 
 class Orphans:
-    """The attempts whose shepherd died without a report. They all end together: when no orphaned process is left."""
+    """The attempts whose shepherd died without a report. They all end as soon as no orphaned process is left."""
 
     def __init__(self) -> None:
         self.attempts: list[Attempt] = []

@@ -5,8 +5,8 @@ does not limit root. So the guardian counts them itself. An attempt that forks q
 next count.
 
 Reading the whole process table is expensive. So the guardian first reads the host's total number of tasks, which the
-kernel keeps anyway. The guardian reads the table only if the host has more tasks than an attempt may have: at once if
-their number has grown much, otherwise every PROCESS_COUNT_S.
+kernel keeps anyway. The guardian reads the table only if this total exceeds the limit of some attempt. It then reads
+the table every PROCESS_COUNT_S, or at once if the total has grown sharply.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from peercron.execution.limits import PROCESS_COUNT_S, TASK_COUNT_S
 
 
 class ProcessLimit:
-    """Finds the attempts that have too many processes. Tests replace both arguments."""
+    """Finds the attempts that have too many processes. The arguments let tests pass in fakes."""
 
     def __init__(
         self,
@@ -37,7 +37,7 @@ class ProcessLimit:
         self._room = 0
 
     def exceeded(self, attempts: Iterable[Attempt], now: float) -> list[tuple[Attempt, int]]:
-        """Return each attempt over its limit, with its number of processes. Return none if no count is due yet."""
+        """Return (attempt, number of processes) for each attempt over its limit, or [] if no count is due yet."""
         if now < self.check_at:
             return []
         self.check_at = now + TASK_COUNT_S

@@ -55,8 +55,9 @@ class Shepherds:
         return self._reuse(launch) or self._fork(launch)
 
     def keep(self, shepherd: ShepherdProcess, now: float) -> None:
-        """Keep a shepherd that has ended its attempt and has no child. If enough shepherds are idle already, let it
-        exit.
+        """Keep a shepherd for reuse, or let it exit if IDLE_SHEPHERDS_MAX shepherds are idle already.
+
+        The shepherd must have ended its attempt and have no child processes.
         """
         if len(self._idle) < IDLE_SHEPHERDS_MAX:
             self._idle[shepherd.pid] = _Idle(shepherd, now)

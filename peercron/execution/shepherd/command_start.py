@@ -40,7 +40,7 @@ class LaunchError(Exception):
 class ChildPipes(NamedTuple):
     """The child's ends of its pipes to the shepherd."""
 
-    #: One byte lets the command start. End of file without a byte means that the command must not start.
+    #: The shepherd writes one byte to let the command start. If it closes the pipe instead, the command must not start.
     go: int
     #: Standard input. -1: /dev/null.
     input: int
@@ -121,7 +121,10 @@ def _inherited() -> dict[str, str]:
 
 
 def explain_exit(launch: Launch, status: int | None) -> str:
-    """Return why the program of a shell command did not start, or an empty text. `status` is that of waitpid."""
+    """Return why the shell could not start the command's program (exit code 126 or 127).
+
+    Returns "" if the command ended in another way or the cause is unknown. `status` is the wait status from waitpid.
+    """
     if not launch["shell"] or status is None or not os.WIFEXITED(status):
         return ""
     if os.WEXITSTATUS(status) not in {NOT_STARTED, NOT_FOUND}:

@@ -1,8 +1,8 @@
 """The environment variables of a command.
 
 From the node's environment a command gets only PATH, the language and the time zone, so that no secret of the node
-leaks into a job. HOME, USER and LOGNAME are those of the command's user; SHELL is /bin/sh. The job's own entries come
-next, and the PEERCRON_* variables last.
+leaks into a job. HOME, USER and LOGNAME are those of the command's user; SHELL is /bin/sh. The job's own `env`
+overrides these variables, and the PEERCRON_* variables override everything else.
 """
 
 from __future__ import annotations
@@ -35,7 +35,8 @@ def base_environment(inherited: Mapping[str, str], user: pwd.struct_passwd | Non
 def resolve(entries: Iterable[list[str]], node: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that a job's `env` defines. Each entry is [name, source, value].
 
-    Files are read with the node's permissions. Line ends at the end of a file are removed. Raises Unresolved.
+    Files are read with the node's permissions. Trailing newlines are stripped from their content. Raises Unresolved if
+    a value cannot be read.
     """
     return {name: _value(name, source, value, node) for name, source, value in entries}
 

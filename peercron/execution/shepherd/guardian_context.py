@@ -18,7 +18,7 @@ class GuardianContext(NamedTuple):
     lease: Lease
     #: The guardian's original oom_score_adj. None: the guardian could not lower it.
     oom_score: str | None
-    #: Folder in which a shepherd may create a cgroup. Empty: this node may not create any.
+    #: Folder in which a shepherd may create a cgroup. Empty: this node is not allowed to create cgroups.
     cgroups: str = ""
     #: Soft limit of open files for commands. 0: commands inherit the limit of the guardian.
     open_files: int = 0

@@ -49,8 +49,9 @@ def _serve(launch: Launch, channel: socket.socket, death_signal: DeathSignal | N
 
 
 def _receive_launch(channel: socket.socket) -> Launch | None:
-    """Wait for the next attempt. Returns None if the guardian closes the socket, as it does with shepherds that were
-    idle for a while.
+    """Wait for the next attempt, and return it.
+
+    Returns None if the guardian closes the socket. The guardian does that when this shepherd has been idle for a while.
     """
     channel.setblocking(True)
     while data := channel.recv(ASSIGNMENT_BYTES_MAX):

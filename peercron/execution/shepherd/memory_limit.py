@@ -16,8 +16,8 @@ from peercron.execution.limits import MEMORY_COUNT_S, MEMORY_COUNT_SHARE
 class MemoryLimit:
     """The memory limit of one attempt. The kernel enforces it with a cgroup, if it can.
 
-    Otherwise the attempt's shepherd regularly adds up the memory of all processes below it. This is not a task for the
-    guardian, which serves all attempts: reading the memory of a process that hangs can block the reader.
+    Otherwise the attempt's shepherd regularly adds up the memory of its descendants. The guardian must not do this:
+    reading the memory usage of a hung process can block, and a blocked guardian would hold up all attempts.
 
     Args:
         limit: in bytes. 0: no limit.

@@ -13,13 +13,13 @@ _TICKS_A_SECOND = os.sysconf("SC_CLK_TCK")
 class Usage:
     """The processor time and the memory that the exited processes of an attempt have used.
 
-    `add` is called for each exited child of the shepherd. Its argument includes the processes that this child reaped.
+    `add` is called for each exited child of the shepherd. A child's usage includes that of the processes it reaped.
     """
 
     #: Processor time that a worker had used before it got the attempt.
     before_ms: float = 0.0
     _cpu_ms: float = 0.0
-    #: The largest memory that one process used.
+    #: The highest peak memory (resident set size) of any one process.
     peak_bytes: int = 0
 
     def add(self, usage: resource.struct_rusage) -> None:
@@ -32,7 +32,7 @@ class Usage:
 
 
 def cpu_ms_of(pid: int) -> float:
-    """Return the processor time that a living process has used. 0: the process has exited."""
+    """Return the processor time that a running process has used, or 0 if the process no longer exists."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             fields = file.read().rpartition(b") ")[2].split()

@@ -42,8 +42,8 @@ from peercron.execution.shepherd.spawn import CannotSpawn, can_spawn, spawn_comm
 from peercron.execution.shepherd.wait_for_background import stay_with_background
 from peercron.execution.termination import Termination
 
-#: Maximum size of a pipe, unless the host has another limit. At the end of an attempt, the shepherd reads about this
-#: much and then stops, because a process in the background may go on writing.
+#: Linux's default limit for the capacity of a pipe. When the shepherd drains the output pipe at the end of an attempt,
+#: it stops after about this many bytes, because a background process could keep writing for ever.
 PIPE_BYTES_MAX = 1024 * 1024
 
 
@@ -100,9 +100,9 @@ class Shepherd:
         #: Pid of the command. 0: no process was started for it.
         self._command = 0
         self._start_pipe = StartPipe(held=launch["held"])
-        #: True: neither the command nor the job of a worker can have begun.
+        #: True: it is certain that the command (or, in a worker, the Python job) has not begun to run.
         self._never_started = True
-        #: True: the command runs, or could not be started.
+        #: True: the exec of the command is over, whether it succeeded or failed.
         self._exec_done = False
         self._error_pipe = -1
         self._started_ms: int | None = None
@@ -113,7 +113,7 @@ class Shepherd:
         self._childless = False
         self._usage = Usage()
         self._result_files: StepResult | None = None
-        #: The result of a job class, in the form that `StepResult.take` returns.
+        #: (result of a job class as JSON, why the result was dropped). At least one of the two is empty.
         self._worker_result: tuple[str, str] = "", ""
 
         self._output = self._new_output()
@@ -123,9 +123,9 @@ class Shepherd:
         self._memory = self._new_memory_limit()
         self._termination: Termination | None = None
         self._kill_at = math.inf
-        #: (why the command failed, exit code to report). None: the exit status of the command says everything.
+        #: (why the command failed, exit code to report). None: the result is derived from the exit status alone.
         self._failure: tuple[str, int | None] | None = None
-        #: Why this shepherd itself ended the attempt, or did not start it. Empty: neither has happened.
+        #: Set if this shepherd itself ended the attempt or did not start it: the reason. Otherwise empty.
         self._end_reason = ""
         #: True: `_end_reason` says that this node does not have the job class, or the application that must run it.
         self._class_missing = False
@@ -160,7 +160,10 @@ class Shepherd:
         return self._is_reusable()
 
     def _is_reusable(self) -> bool:
-        """Tell whether this process can serve another attempt. It can if its last attempt ended in the normal way."""
+        """Return whether this process can serve another attempt.
+
+        It can if the last attempt was a command, not a worker, and ended by itself without leaving processes behind.
+        """
         return self._worker is None and not self._released and not self._end_reason and self._kill_at == math.inf
 
     def _close(self) -> None:
@@ -262,7 +265,7 @@ class Shepherd:
             self._send_work()
 
     def _let_start(self) -> None:
-        """Let the forked child execute the command. If that is a worker, its job starts later: in `_send_work`."""
+        """Let the forked child execute the command. In a worker, the job itself starts later, in `_send_work`."""
         self._never_started = self._launch["worker"]
         self._start_pipe.start()
 
@@ -289,7 +292,10 @@ class Shepherd:
             self._report_start()
 
     def _report_start(self) -> None:
-        """Report the start after START_REPORT_S. If the command ends before, one message reports start and result."""
+        """Note the start time, and schedule its report to the guardian for START_REPORT_S from now.
+
+        If the command ends sooner, a single message reports both the start and the result.
+        """
         self._started_ms = SystemClock().wall_ms()
         self._report_start_at = now() + START_REPORT_S
 
@@ -341,8 +347,9 @@ class Shepherd:
             self._worker.send(work)
 
     def _handle_worker_line(self, line: bytes) -> None:
-        """Store what the worker reports. A job could forge a report about itself, but would gain nothing by it, because
-        it can choose its exit code anyway.
+        """Store what the worker reports.
+
+        The job could forge such a report. That is harmless, because the job can choose its exit code anyway.
         """
         try:
             message = decode(line)
@@ -431,7 +438,7 @@ class Shepherd:
         instant = now()
         if self._report_start_at <= instant:
             self._send_start()
-        if self._kill_deadline() <= instant:  # the guardian should have acted before: it hangs
+        if self._kill_deadline() <= instant:  # the guardian should have ended the attempt by now, so it must be hung
             reason = reasons.DEADLINE_PASSED if self._launch["until"] else reasons.LEASE_ENDED
             self._end(reason, kill_at=self._kill_deadline())
         if self._memory.is_exceeded(instant):
@@ -454,7 +461,7 @@ class Shepherd:
         return self._ended_at + LEFT_BEHIND_S if is_open else math.inf
 
     def _settle_left_behind(self, instant: float) -> None:
-        """End the processes that the command has left behind, or let them go on if the job asks for that."""
+        """End the processes that the command has left behind, unless the job has `background = "keep"`."""
         names = [host_processes.name_of(process) for process in host_processes.descendants(os.getpid())]
         self._released = self._launch.get("background", False) and bool(names)
         if names:

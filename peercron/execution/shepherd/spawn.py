@@ -1,6 +1,7 @@
 """Starts a command with posix_spawn, which takes a fraction of the time of a fork.
 
-The new process runs the command at once. So whatever needs Python code in the new process needs a fork.
+With posix_spawn, no Python code can run in the new process before the command. So commands that need such setup, for
+example a switch to another user, are started with a fork instead.
 """
 
 from __future__ import annotations
@@ -30,15 +31,16 @@ def can_spawn(launch: Launch) -> bool:
 def spawn_command(launch: Launch, *, mark: str, output: int, death_signal: DeathSignal, oom_score: str | None) -> int:
     """Start the command and return its pid. Raises CannotSpawn.
 
-    `output` is the descriptor for its standard output and standard error. `mark` is as for `command_start.run_command`.
-    `oom_score` is the oom_score_adj of the command.
+    `output` is the descriptor for its standard output and standard error. `mark` is the value of PEERCRON_MARK, by
+    which `leftover_processes` recognizes the process. `oom_score` is the oom_score_adj of the command.
     """
     with contextlib.ExitStack() as stack:
         try:
             environment = command_environment(launch, mark)
             stdin = _open_input(launch)
             stack.callback(os.close, stdin)
-            # The command inherits these from this process: working directory, OOM score and time slice.
+            # The command inherits the working directory, OOM score and time slice. So set them in this process for
+            # the spawn, and restore them afterwards.
             stack.callback(os.chdir, "/")
             change_directory(launch["cwd"], environment["HOME"])
             if oom_score is not None and (own := linux.set_oom_score(oom_score)) is not None:
@@ -68,7 +70,7 @@ def _open_input(launch: Launch) -> int:
 
 
 def _find(program: str, path: str) -> str:
-    """Return the first executable file of this name in the folders of a search path. A name with a slash is a path."""
+    """Return the first executable named `program` in a search path, or `program` itself if it contains a slash."""
     if "/" in program:
         return program
     for folder in path.split(os.pathsep):

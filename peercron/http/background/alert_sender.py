@@ -1,7 +1,7 @@
 """Sends the waiting notices and the daily digests to the channels. Only the leader does this.
 
-The cluster first records which notices a message has, and afterwards that the message was sent. If the leader changes
-in between, the new leader sends the same message again, with the same id.
+Before a message is sent, the cluster records which notices it contains. Afterwards, the cluster records that it was
+sent. If the leader changes between these two records, the new leader sends the same message again, with the same id.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 LOOK_EVERY_S: Final = 1.0
 #: A notice waits this long for further notices, so that problems that begin together share one message.
 GATHER_MS: Final = 30_000
-#: Minimum time between two messages with new notices to a channel. A daily digest does not wait for it.
+#: After a message to a channel, new notices for that channel wait at least this long. A daily digest does not wait.
 PAUSE_MS: Final = 60_000
 #: Pause after a failed try to send a message. It is doubled after each further failure, up to the maximum.
 RETRY_S_MIN: Final = 10.0

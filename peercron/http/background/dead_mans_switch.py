@@ -1,6 +1,6 @@
 """Requests the URLs of external watchers. A watcher is a service that raises an alarm if no request comes.
 
-The leader requests the URL of `--beat` each minute, and the URL in the key `ping` of a job after a successful run.
+The leader requests the `--beat` URL every minute. It also requests a job's `ping` URL after a successful run.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ BEAT_EVERY_S: Final = 60.0
 REQUEST_S: Final = 10.0
 #: Pause before the URL in a job's `ping` is requested again after a failure.
 RETRY_S: Final = 30.0
-#: No `ping` is requested while this many requests are running.
+#: Maximum number of concurrent requests. Further `ping` URLs wait; the `--beat` URL does not.
 REQUESTS_MAX: Final = 20
 RECORD_S: Final = 5.0
 
@@ -75,7 +75,7 @@ class WatcherPings:
             log.warning("beat_not_sent", extra={"reason": problem})
 
     async def _ping(self, uid: str, run_id: str) -> None:
-        """Request the URL `ping` of a job after a successful run. Record the request if it succeeds."""
+        """Request a job's `ping` URL after a successful run. If the request succeeds, record that in the cluster."""
         job = self._node.state.jobs.get(uid)
         problem = await self._request(job.definition.ping) if job is not None and job.definition.ping else ""
         if problem:
@@ -89,7 +89,7 @@ class WatcherPings:
             log.info("ping_not_recorded", extra={"reason": str(error)})
 
     async def _request(self, url: str) -> str:
-        """Request a URL. Returns the error without the URL, which may be a secret. Empty: the request succeeded."""
+        """Request a URL. Returns "" on success, or else an error text that omits the URL, since it may be a secret."""
         try:
             async with asyncio.timeout(REQUEST_S), self._session.get(url) as response:
                 return f"HTTP {response.status}" if response.status >= 400 else ""

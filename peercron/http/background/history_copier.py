@@ -1,7 +1,7 @@
 """Fills gaps in this node's history with copies from other nodes, in the background.
 
 A node that joins, or that was far behind, installs a snapshot instead of applying the log. The snapshot has only the
-last runs of each job. The history of the node lacks the earlier ones.
+last runs of each job. So the node's history lacks the earlier runs, and the node fetches them from other nodes.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ log = logging.getLogger(__name__)
 #: How often this node checks its history for gaps. It also waits this long before the first check, because other nodes
 #: may be starting too.
 LOOK_EVERY_S: Final = 30.0
-#: How many checks are skipped after one that could not fill all gaps, for example because a node did not answer.
+#: If a check cannot fill all gaps, for example because a node did not answer, this many further checks are skipped.
 RETRY_LOOKS: Final = 20
 #: Pause between two pages, so that both nodes have time for other work.
 PAUSE_S: Final = 0.05
@@ -84,7 +84,7 @@ class HistoryCopier:
         self._rests = self._rests - 1 if self._rests else RETRY_LOOKS * (not await self.fill_gaps())
 
     async def fill_gaps(self) -> bool:
-        """Fill all gaps, the newest first. Returns False if a later try may fill more."""
+        """Try to fill all gaps, the newest first. Returns False if something failed and the caller should retry."""
         try:
             found = await self._node.history.ask(lambda connection: gaps(connection, 0, ALWAYS_MS))
             open_gaps = [gap for gap in reversed(found) if not gap.final]
@@ -119,8 +119,9 @@ class HistoryCopier:
         return all_asked
 
     async def _copy(self, member: Member, gap: Gap) -> list[Gap]:
-        """Copy the rows of a gap from another node. Returns the parts that the other node cannot fill. Raises
-        NotCopied.
+        """Copy the rows of a gap from another node. Returns the parts of the gap that the other node cannot fill.
+
+        Raises NotCopied if a request to that node fails.
         """
         lacking = overlap(gap, [Gap(*values) for values in (await self._request_page(member, gap, "", 1)).gaps])
         if lacking == [gap]:
