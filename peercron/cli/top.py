@@ -181,12 +181,12 @@ def _show_live(options: Options, source: OverviewSource, every_s: float) -> None
         try:
             while not interrupted.is_set():
                 keys = _pressed_keys()
-                if "q" in keys and not (shows_jobs and (jobs.is_typing or jobs.text)):
+                if "q" in keys and not (shows_jobs and jobs.rows and (jobs.is_typing or jobs.text)):
                     return
                 for key in keys:
                     if key == "tab":
                         shows_jobs = not shows_jobs
-                    elif shows_jobs and (action := jobs.press(key, console.size.height - HEAD)):
+                    elif shows_jobs and jobs.rows and (action := jobs.press(key, console.size.height - HEAD)):
                         _ask_cluster(options, jobs, action)
                 if keys or poller.updated.is_set():
                     poller.updated.clear()

@@ -217,3 +217,14 @@ def test_a_live_screen_is_updated_until_it_is_quit(busy: Shell, how: str) -> Non
             process.send_signal(signal.SIGINT)
         until(end, b"\x1b[?1049l")
         assert process.wait(SEEN_S) == 0
+
+
+def test_without_jobs_no_key_begins_a_hidden_search(shell: Shell) -> None:
+    with terminal(shell.url) as (process, end):
+        until(end, b"n1")
+        os.write(end, b"/")
+        shell.ok("queue", "put", "letters", "1")
+        until(end, b"letters")
+        os.write(end, b"q")
+        until(end, b"\x1b[?1049l")
+        assert process.wait(SEEN_S) == 0
