@@ -40,7 +40,7 @@ class BodyFields:
         self._problems: list[Problem] = []
 
     def text(self, name: str, default: str | None = None) -> str:
-        """Return a text. Without a default the field is required."""
+        """Return a string field. Without a default the field is required."""
         value = self.values.get(name)
         if value is None and default is not None:
             return default
@@ -120,7 +120,8 @@ async def read_fields(request: web.Request, *known: str) -> BodyFields:
 async def json_body(request: web.Request) -> Any:
     """Return the parsed JSON body. Raises BadRequest if the body or its content type is not JSON.
 
-    The check of the content type stops forms on pages of other sites: they can send JSON, but only with another type.
+    Checking the content type prevents cross-site request forgery: an HTML form can send a JSON body, but it cannot
+    declare a JSON content type.
     """
     if request.content_type != "application/json" and not request.content_type.endswith("+json"):
         raise BadRequest("header.Content-Type", "must be application/json", code="media_type", status=415)
@@ -128,7 +129,7 @@ async def json_body(request: web.Request) -> Any:
 
 
 def parse_json(data: bytes, charset: str | None = None) -> Any:
-    """Return the value of a JSON text. Raises BadRequest."""
+    """Parse a JSON body and return its value. Raises BadRequest if the body cannot be decoded or is not JSON."""
     try:
         return msgspec.json.decode(data if data.isascii() and b"\0" not in data else _as_text(data, charset))
     except TextError as error:
@@ -142,5 +143,5 @@ def parse_json(data: bytes, charset: str | None = None) -> Any:
 
 
 def _as_text(data: bytes, charset: str | None) -> str:
-    """Decode a body. The charset of the header counts only for encodings that cannot be recognized from the bytes."""
+    """Decode a body. Use `charset` if it is in _SINGLE_BYTE; otherwise detect the encoding from the bytes."""
     return data.decode(charset) if charset and charset.lower() in _SINGLE_BYTE else decode_text(data)

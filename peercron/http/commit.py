@@ -21,9 +21,9 @@ from peercron.http.request_parameters import TIMEOUT_S
 
 log = logging.getLogger(__name__)
 
-#: The name that an unknown caller has in the log.
+#: The name that is logged for an anonymous caller.
 ANYONE = "anyone"
-#: Maximum length of an Idempotency-Key. It leaves room for a number that distinguishes several commits of one request.
+#: Maximum length of an Idempotency-Key. It leaves room for a suffix like "#2", which numbers the commands of a request.
 IDEMPOTENCY_KEY_MAX = NAME_LENGTH_MAX - 8
 #: How many commands a request with an Idempotency-Key has proposed so far.
 COMMITS: web.RequestKey[int] = web.RequestKey("commits", int)
@@ -32,7 +32,7 @@ COMMITS: web.RequestKey[int] = web.RequestKey("commits", int)
 async def propose(node: NodePort, command: Command, once: Once | None = None, by: str = "") -> Done:
     """Propose a command, and log the change. `by` is the name of the caller.
 
-    A command that is too large is refused here, before it enters the log of the cluster.
+    Raises Refused if a field of the command is too large. Such a command never enters the Raft log.
     """
     if (refusal := oversize(command)) is not None:
         raise Refused(*refusal)
@@ -65,9 +65,9 @@ async def commit(request: web.Request, command: Command) -> Done:
     The response is then made from the first result. If a request commits several commands, a number after the
     key tells them apart.
 
-    A client that retries sends `Idempotency-Since`: the Peercron-Index that it knew before its first try. If results
-    that are newer than this index have been dropped, the result of the first try may be among them. Then the retry is
-    refused, because the first try may have been carried out.
+    A client that retries sends `Idempotency-Since`: the Peercron-Index that it knew before its first try. The cluster
+    refuses the retry if it has already dropped stored results that are newer than this index. It can then no longer
+    tell whether the first try was carried out.
     """
     node = node_of(request)
     done = await propose(node, command, await once_of(request), caller_of(request))
@@ -93,9 +93,9 @@ async def was_committed_before(request: web.Request) -> bool:
 
 
 async def once_of(request: web.Request) -> Once | None:
-    """Return what the cluster needs to apply the next command of this request only once, even if the client retries.
+    """Return the `Once` with which the cluster deduplicates the next command of this request if the client retries.
 
-    Call this once before each command of the request. None: the request has no Idempotency-Key.
+    Call this once before each command of the request. Returns None if the request has no Idempotency-Key.
     """
     key = idempotency_key(request)
     if key is None:
@@ -106,7 +106,7 @@ async def once_of(request: web.Request) -> Once | None:
 
 
 def digest_of_request(method: str, target: str, body: bytes) -> bytes:
-    """Return a digest that reveals if different requests wrongly have the same Idempotency-Key.
+    """Return a digest of the request. It is used to detect that an Idempotency-Key was reused for another request.
 
     `target` is the path with its query, as in the request line.
     """

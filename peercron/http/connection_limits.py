@@ -1,8 +1,8 @@
 """Limits the connections of the HTTP server, so that clients cannot use up the file descriptors of the node.
 
 If there are too many connections, the server closes some that wait for their clients: idle ones, and those whose client
-has not sent its whole request. Connections with the fewest successful requests are closed first, so that strangers
-cannot displace the clients of the cluster.
+has not sent its whole request. Connections with the fewest successful requests are closed first, so that unauthorized
+clients cannot displace legitimate ones.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ log = logging.getLogger(__name__)
 #: Maximum number of connections. They may use at most half of the file descriptors of this process.
 CONNECTIONS_MAX: Final = 8_192
 DESCRIPTORS_SHARE: Final = 2
-#: When a new connection would exceed the maximum, others that wait for their clients are closed: up to 1/16 of the
-#: maximum at a time.
+#: When the connection limit is reached, the server closes connections that wait for their clients. It closes at most
+#: 1/16 of the limit at a time.
 CLOSED_SHARE: Final = 16
-#: A client must send a complete request head within this time: after it has connected, and after the first byte of each
-#: further request.
+#: Time limit for a client to send the request line and all headers. For the first request, it starts when the client
+#: connects. For each later request, it starts with the request's first byte.
 HEAD_S: Final = 10.0
 #: Longest pause within the body of a request. After a longer one, the server closes the connection. The upload of a
 #: snapshot has a shorter limit, after which the client gets an error.
@@ -36,7 +36,7 @@ SWEEP_S: Final = 1.0
 
 
 class Connection(web.RequestHandler):
-    """A connection that knows whether it waits for its client, and whether the client takes too long."""
+    """An HTTP connection that tracks whether it is waiting for data from its client, and for how long."""
 
     def __init__(self, connections: Connections, server: web.Server, **options: Any) -> None:
         loop = asyncio.get_running_loop()
@@ -45,15 +45,15 @@ class Connection(web.RequestHandler):
         self._connections = connections
         #: The request that is being answered.
         self.request: web.BaseRequest | None = None
-        #: For a frame connection (many requests on one WebSocket): returns whether no request is pending. None for
-        #: any other connection.
+        #: A callback that returns True while no request is pending. It is set only on a frame connection, which
+        #: carries many requests over one WebSocket.
         self.is_idle: Callable[[], bool] | None = None
         self._sequential_writes = SequentialWrites(self)
         #: How many requests have succeeded so far.
         self.served = 0
         #: When the client last sent data.
         self.heard_s = self._now_s()
-        #: Start of the time limit HEAD_S for a request head. None: no limit runs, for example between two requests.
+        #: When the time limit HEAD_S began to run. None while it is not running, for example between two requests.
         self.head_since_s: float | None = self.heard_s
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -86,12 +86,12 @@ class Connection(web.RequestHandler):
 
     @property
     def receives_body(self) -> bool:
-        """True: the client has not sent the whole body of the request that is being answered."""
+        """Whether the body of the current request is still arriving."""
         return self.request is not None and not self.request.content.is_eof()
 
     @property
     def is_overdue(self) -> bool:
-        """True: the client takes too long to send its request."""
+        """Whether the client is taking too long to send its request; see HEAD_S and BODY_PAUSE_S."""
         now_s = self._now_s()
         if self.head_since_s is not None:
             return now_s - self.head_since_s > HEAD_S
@@ -105,7 +105,7 @@ class Connection(web.RequestHandler):
         return self.request is None or self.receives_body or is_idle
 
     def abort(self) -> None:
-        """Close the connection now, without sending what is left."""
+        """Close the connection now, and discard any buffered output."""
         if self.transport is not None:
             self.transport.abort()
 
@@ -135,7 +135,7 @@ class Connections:
         return Connection(self, server, **self._options)
 
     def admit(self) -> bool:
-        """Make room for one more connection. Returns False if all others are in use."""
+        """Make room for one more connection. Returns False if the limit is reached and all connections are busy."""
         if len(self.open) < self.most:
             return True
         waiting = sorted(
@@ -149,7 +149,7 @@ class Connections:
         return bool(waiting)
 
     def close(self) -> None:
-        """Stop watching the connections."""
+        """Stop the task that closes overdue connections."""
         if self._sweeping is not None:
             self._sweeping.cancel()
 

@@ -87,7 +87,7 @@ async def handle_errors(
 
 
 def _undecodable_header(request: web.Request) -> str:
-    """Return the name of a header whose bytes are not UTF-8, or an empty text. aiohttp decodes them as surrogates."""
+    """Return the name of a header that is not valid UTF-8, or "". aiohttp decodes invalid bytes as surrogates."""
     return next((name for name, text in request.headers.items() if not text.isascii() and _has_surrogate(text)), "")
 
 
@@ -110,7 +110,7 @@ def response_to(error: PeercronError, request: web.Request) -> web.Response:
 def _similar_job(request: web.Request) -> str:
     """Return "; did you mean …?" if the path has the name of a job's Python function instead of the job's own name.
 
-    Otherwise return "". The job of the function `send_mail` is called `send-mail`.
+    Otherwise return "". For example, the function `send_mail` defines the job `send-mail`.
     """
     name, jobs = request.match_info.get("name", ""), node_of(request).state.job_uids
     if not request.path.startswith("/v1/jobs/"):
@@ -130,7 +130,7 @@ def _response_to_aiohttp(error: web.HTTPException, request: web.Request) -> web.
 
 
 def _routing_problem(error: web.HTTPException, request: web.Request) -> str:
-    """Explain why no route matches the request. Empty: the error has another cause."""
+    """Return why no route matches the request, or "" if the error is not about routing."""
     path = f"{request.path:.200}"
     has_empty_name = any(part[:1] in ("", ":") for part in request.path.split("/")[1:]) and request.path != "/"
     hint = "; a name in the path is empty" if has_empty_name else ""

@@ -1,4 +1,4 @@
-"""Parts of every answer from the history: the period asked about, and why the answer may be incomplete."""
+"""Helpers for the routes that query the history: parse the requested period, and report gaps in the answer."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from peercron.http.interfaces import CLOCK, HistoryPort, NodePort, node_of
 from peercron.http.request_parameters import query_instant_ms
 from peercron.units import parse_duration_ms
 
-#: Without ?since, an answer covers this period before now.
+#: How far back an answer reaches if the request has no ?since.
 SINCE_MS: Final = 24 * 3_600_000
 
 
@@ -40,7 +40,7 @@ def query_since_ms(request: web.Request, default_ms: int = SINCE_MS) -> int:
 
 
 async def find_old_run(node: NodePort, run_id: str) -> HistoryRow | None:
-    """Return a run from the history. None: the run is unknown, or this node keeps no history.
+    """Return a run from the history, or None if the run is unknown or this node keeps no history.
 
     Raises:
         Refused: this node cannot read its history now, so it is unknown whether the run exists.
@@ -54,9 +54,9 @@ async def find_old_run(node: NodePort, run_id: str) -> HistoryRow | None:
 
 
 def missing(connection: sqlite3.Connection, history: HistoryPort, window: Window) -> list[Any]:
-    """Return a JSON list of the periods for which an answer may lack runs, with the reasons. Empty: it lacks none.
+    """Return a JSON list of the periods in which runs may be missing from the history, each with the reason.
 
-    Only the period and the jobs of `window` count.
+    Only the period and the jobs of `window` are checked. The list is empty if the history is complete for them.
     """
     since_ms, until_ms = window.since_ms, window.until_ms
     found = []

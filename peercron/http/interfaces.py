@@ -30,21 +30,21 @@ class HistoryPort(Protocol):
 
     @property
     def is_behind(self) -> bool:
-        """True: some runs that have ended are not in the history file yet. They will be added soon."""
+        """Whether some ended runs are still waiting to be written to the history file."""
         ...
 
     async def add_copies(self, rows: Sequence[HistoryRow | Incident], gap: Gap, left: Sequence[Gap]) -> None:
         """Add rows from another node, and replace `gap` by `left`: the parts of the gap that are still missing.
 
-        Raises sqlite3.Error or OSError.
+        Raises sqlite3.Error or OSError if the history file cannot be written.
         """
         ...
 
     async def ask(self, question: Question[Answer]) -> Answer:
-        """Return the answer of a function that reads from the history file.
+        """Call `question` with a connection to the history file, and return its result.
 
         Raises:
-            Refused: this node keeps no history, the file cannot be read, or the function takes too long.
+            Refused: this node keeps no history, the file cannot be read, or `question` takes too long.
         """
         ...
 
@@ -73,13 +73,17 @@ class NodePort(Protocol):
 
     @property
     def credential_key(self) -> bytes:
-        """Key that signs the credentials of root and of runs: the cluster's secret, or else a secret of this node."""
+        """Key that signs the credentials of root and of runs: the cluster's secret.
+
+        A node without a cluster secret uses a secret of its own.
+        """
         ...
 
     def access(self) -> KnownTokens:
         """Return the access tokens.
 
-        They can be newer than `state`: after a restart, the tokens in the log are valid before the log is applied.
+        They can be newer than those in `state`: after a restart, the node accepts the tokens in its log even before it
+        has applied the log.
         """
         ...
 
@@ -91,7 +95,7 @@ class NodePort(Protocol):
         """Propose a command through the leader and return its result.
 
         With `once`, a command that was applied before is not applied again; its first result is returned.
-        While a member supports only the first feature level, `once` has no effect.
+        `once` has no effect as long as any member supports only feature level 1.
         `by` says who asked for the command, for the audit log.
 
         Raises:
@@ -100,7 +104,10 @@ class NodePort(Protocol):
         ...
 
     async def read_barrier(self, timeout_s: float) -> None:
-        """Wait until `state` contains every write that was acknowledged before this call. Raises NoLeader."""
+        """Wait until `state` contains every write that was acknowledged before this call.
+
+        Raises NoLeader if no leader answers in time.
+        """
         ...
 
     async def wait_changed(self, index: int, timeout_s: float) -> None:
@@ -134,7 +141,7 @@ class NodePort(Protocol):
         ...
 
     def gauges(self) -> Gauges:
-        """Return the current figures of the consensus. Works without a leader."""
+        """Return the current Raft measurements, such as log indexes and clock offsets. Works without a leader."""
         ...
 
     def slices(self) -> dict[str, Any]:
@@ -146,7 +153,7 @@ class NodePort(Protocol):
         ...
 
     def run_log_path(self, run_id: str, token: int) -> Path | None:
-        """Return the output file of an attempt. None: the attempt did not run here, or the file was deleted."""
+        """Return the output file of an attempt, or None if the attempt did not run here or the file was deleted."""
         ...
 
     def runs_here(self, run_id: str, token: int) -> bool:
@@ -154,7 +161,7 @@ class NodePort(Protocol):
         ...
 
     def alive(self) -> bool:
-        """Tell whether the consensus of this node still runs. It also runs while there is no quorum."""
+        """Tell whether this node's Raft loop is still running. This does not depend on a quorum."""
         ...
 
     def ready(self) -> list[tuple[str, bool, str]]:
@@ -177,7 +184,7 @@ class NodePort(Protocol):
         ...
 
     async def transfer_leadership(self, to: str | None) -> None:
-        """Transfer leadership to the member with this name. None: to another voter that has the whole log.
+        """Transfer leadership to the member named `to`. If `to` is None, pick another voter that has the whole log.
 
         Raises:
             NoLeader, Refused.
@@ -189,7 +196,7 @@ NODE: web.AppKey[NodePort] = web.AppKey("node", NodePort)
 CLOCK: web.AppKey[Clock] = web.AppKey("clock", Clock)
 #: Copies of the output of attempts that ran on other nodes.
 OUTPUT_COPIES: web.AppKey[OutputCopies] = web.AppKey("output_copies", OutputCopies)
-#: None: the node uses no TLS.
+#: The node's TLS certificates, or None if the node does not use TLS.
 CERTIFICATES: web.AppKey[NodeCertificates | None] = web.AppKey("certificates")
 
 

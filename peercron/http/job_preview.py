@@ -1,4 +1,4 @@
-"""Shows people what a definition of a job will do: when the job runs, and what is probably a mistake."""
+"""Previews a job definition for the user: the times of its next runs, and notes on probable mistakes."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ def schedule_view(state: ClusterState, definition: Definition, now_ms: int, uid:
 
     Times of a cron schedule are in its time zone, all others in UTC. The result is empty if the job has no schedule.
 
-    `uid`: empty for a job that does not exist yet. If the schedule of such a job has an `H`, `next` is missing, because
-    the uid determines the value of `H`.
+    `uid` is empty for a job that does not exist yet. If the cron expression of such a job contains `H`, the result has
+    no `next`, because the value of `H` is derived from the uid.
     """
     trigger = definition.trigger
     if not isinstance(trigger, TIMED):
@@ -96,8 +96,9 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
 
 
 def _notes_on_flows(state: ClusterState, definition: Definition) -> Iterator[str]:
-    """Yield notes on a job that runs after others: its overlap policy may skip it, and its flow policy may have no
-    effect.
+    """Yield notes on a job with `after`.
+
+    They warn if the job's overlap policy may skip runs, or if its `flow` key applies only when it is run by hand.
     """
     if definition.after and definition.overlap is Overlap.FORBID:
         yield (
@@ -109,7 +110,7 @@ def _notes_on_flows(state: ClusterState, definition: Definition) -> Iterator[str
 
 
 def _fate_of_late_slot(definition: Definition, late_ms: int) -> str:
-    """Return what happens to a new job whose only slot has passed already."""
+    """Return a sentence that says whether a new job still runs although its only slot has passed."""
     window = window_ms(definition.misfire, 0)
     if late_ms > window:
         return (
@@ -120,7 +121,7 @@ def _fate_of_late_slot(definition: Definition, late_ms: int) -> str:
 
 
 def _notes_on_clock_changes(trigger: Trigger, now_ms: int) -> Iterator[str]:
-    """Warn if the clocks skip a slot in the next year.
+    """Yield a note if a slot in the next year falls into local time that a clock change (DST) skips.
 
     Jobs whose hour field begins with * get no warning, because they lose only one of many slots.
     """

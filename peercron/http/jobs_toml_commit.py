@@ -17,8 +17,8 @@ from peercron.http.commit import commit, idempotency_key
 from peercron.http.interfaces import node_of
 from peercron.http.response import list_cooperatively
 
-#: Maximum number of jobs in one part of a job file. Checking them takes a few milliseconds. If it took as long as an
-#: election timeout, the cluster would elect a new leader.
+#: Maximum number of jobs in one part of a job file. Checking this many takes a few milliseconds. A check that blocked
+#: the node for an election timeout would make the cluster elect a new leader.
 JOBS_PER_PART = 250
 #: Maximum size of a part, which must fit into one entry of the log.
 PART_BYTES_MAX = 512 * 1024
@@ -27,7 +27,7 @@ PART_BYTES_MAX = 512 * 1024
 async def commit_job_file(request: web.Request, command: ApplyJobs) -> Done:
     """Apply a job file, and wait until this node has applied it. The result has the number of changed jobs.
 
-    A cluster that is still being upgraded takes only files that fit into one command.
+    If the cluster's feature level does not support StageJobs yet, the whole file must fit into one command.
     """
     parts = await list_cooperatively(_parts(command))
     if len(parts) < 2 or node_of(request).state.level < SINCE[StageJobs]:

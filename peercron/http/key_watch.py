@@ -22,7 +22,8 @@ INDEX_DIGITS_MAX = 18
 async def next_changes(request: web.Request, listing: Callable[[], dict[str, Any]]) -> web.Response:
     """Return the changes after ?index=N. If there are none yet, wait for them, at most as long as ?wait.
 
-    The response also has the result of `listing`, and an `index`. To get the next changes, the client sends this index.
+    The response also has the fields that `listing` returns, and an `index`. To get the next changes, the client sends
+    that value as ?index.
     """
     node, clock = node_of(request), request.app[CLOCK]
     await fresh_state(request)
@@ -101,7 +102,7 @@ def _as_events(lines: Iterable[ChangeLine], index: int) -> bytes:
 
 
 def is_watch(request: web.Request) -> bool:
-    """Tell whether the request has ?watch=1. Reject parameters that need the other value of `watch`."""
+    """Tell whether the request has ?watch=1. Raises BadRequest if other parameters conflict with `watch`."""
     _last_event_index(request)  # reject an invalid header also on requests that do not use it
     text = request.query.get("watch", "0")
     if text not in ("0", "1"):

@@ -28,7 +28,7 @@ from peercron.http.request_parameters import TIMEOUT_S
 #: request again, to any node. The cluster recognizes the request by its field `request` or its Idempotency-Key. If the
 #: client sent neither, its waiter is removed at once.
 RECONNECT_S: Final = 2.0
-#: If a client has less than this share of the TTL left after its wait, its grant is renewed before the response.
+#: If less than this share of a lock's TTL may be left when the wait ends, the node renews the lock before it responds.
 FRESH_SHARE: Final = 0.8
 #: Pause between two tries to remove an abandoned waiter.
 RETRY_PAUSE_S: Final = 0.2
@@ -52,7 +52,7 @@ class LockRequest:
 
     @property
     def ttl_ms(self) -> int:
-        """Lifetime of the grant. 0: it ends with its client session or its run."""
+        """Lifetime of the grant, or 0 if the grant lasts as long as its client session or its run."""
         return self.command.claim.ttl_ms
 
 
@@ -69,10 +69,11 @@ async def acquire_lock(request: web.Request, lock_request: LockRequest) -> HeldL
     """Acquire the lock, and wait for it as long as the request says.
 
     Raises:
-        Refused: for example locked (not free within the wait), deadlock, or stale_session (ask again).
-        NoLeader, Busy: nothing has happened.
+        Refused: for example with the code locked (the wait timed out), deadlock, or stale_session (the client should
+            try again).
+        NoLeader, Busy: the request was not carried out.
         OutcomeUnknown: the request may have entered the queue, and the lock may have been granted.
-        ClientDisconnected: the waiter is being removed.
+        ClientDisconnected: the client disconnected while waiting. Its waiter is removed in the background.
     """
     return await _LockAcquisition(request, lock_request).run()
 
@@ -111,9 +112,9 @@ class _LockAcquisition:
     async def _wait(self, waiting: Waiting) -> Granted | None:
         """Wait in the queue until the lock is granted. Leave the queue at the timeout, or if the client disconnects.
 
-        A client may send the same request several times. The grant then belongs to the newest of them: if the
-        connection of that one breaks, the lock is released. Returns None if a newer request than this one has the
-        grant. The caller must then propose the command again, so that the grant belongs to this request.
+        Returns None if the client has sent the same request again, and the grant belongs to that newer try. The lock
+        would be released if the newer try's connection broke. So the caller must propose the command again, which
+        transfers the grant to this try.
         """
         lock_request, until_s = self._lock_request, self._started_s + self._lock_request.wait_s
         leave = ForsakeLock(
@@ -147,7 +148,10 @@ class _LockAcquisition:
         return await self._node.wait_for(("waiter", "", str(waiting.waiter)), timeout_s)
 
     async def _leave_queue(self, leave: ForsakeLock) -> Granted:
-        """Leave the queue at the timeout. Returns a grant that came at the last moment, else raises Refused."""
+        """Leave the queue after the wait has timed out.
+
+        Returns the grant if the lock was granted just before the waiter left. Otherwise raises Refused (locked).
+        """
         key, node = self._lock_request.key, self._node
         holders = [grant.claim.owner for grant in node.state.lock_grants.get(key, {}).values() if not grant.free_ms]
         try:
@@ -206,7 +210,7 @@ class AbandonedWaiters:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def remove(self, command: ForsakeLock) -> None:
-        """Start to remove a waiter. The waiter stays if its request has been sent again since."""
+        """Remove a waiter in the background, unless its client has sent the request again in the meantime."""
         task = asyncio.get_running_loop().create_task(self._remove(command))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

@@ -10,12 +10,15 @@ from peercron.recent_warnings import LoggedProblem
 
 #: A problem that is not logged again within this time counts as over, unless `Explanation.lasts` is true for it.
 RECENT_MS: Final = 10 * 60_000
-#: Longest text taken from a field of the log.
+#: A field of a logged event is truncated to this many characters.
 TEXT_MAX: Final = 1_000
 
 
 class Explanation(NamedTuple):
-    """The meaning of a logged event for operators. `text` and `advice` may have fields of the event, like {reason}."""
+    """The meaning of a logged event for operators. `text` and `advice` are templates.
+
+    Their placeholders, like {reason}, are filled with the fields of the event.
+    """
 
     text: str
     advice: str
@@ -101,7 +104,7 @@ def logged_findings(where: str, problems: Iterable[LoggedProblem], now_ms: int) 
 
 
 class _Fields(dict[str, Any]):
-    """The fields of an event as texts. A missing field is empty."""
+    """The fields of a logged event as strings, for `str.format_map`. A missing field gives ""."""
 
     def __init__(self, fields: Mapping[str, Any]) -> None:
         super().__init__((key, _text(value)) for key, value in fields.items())

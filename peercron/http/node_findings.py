@@ -28,7 +28,7 @@ FREE_BYTES_CRITICAL: Final = 100 << 20
 #: A log disk or an event loop is slow if more than SLOW_SHARE of its measurements take longer than SLOW_S.
 SLOW_S: Final = 0.1
 SLOW_SHARE: Final = 0.01
-#: Fewer measurements than this give no finding.
+#: A disk or an event loop is reported as slow only if there are at least this many measurements.
 MEASUREMENTS_MIN: Final = 100
 #: The doctor reports a leader whose planned work is overdue by more than this.
 OVERDUE_MS_MAX: Final = 10_000
@@ -73,7 +73,7 @@ def _settings(where: str, node: NodePort) -> Iterator[Finding]:
 
 
 def _users_of_jobs(where: str, node: NodePort) -> Iterator[Finding]:
-    """Report jobs that run as another user, if this node cannot switch to that user. They would fail here."""
+    """Report jobs that would fail here because they set another `user`, and this node does not run as root."""
     runs_as = node.status().get("runs_as", "root")
     if runs_as == "root":
         return
@@ -92,7 +92,7 @@ def _users_of_jobs(where: str, node: NodePort) -> Iterator[Finding]:
 
 
 def _mail(where: str, node: NodePort) -> Iterator[Finding]:
-    """Report mail that this node must send but cannot."""
+    """Report jobs and channels that need mail, if this node has neither --smtp nor a sendmail program."""
     if node.settings.smtp or sendmail_program() is not None:
         return
     definitions = [job.definition for job in tuple(node.state.jobs.values()) if job.definition.mailto]

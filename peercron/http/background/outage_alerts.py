@@ -1,7 +1,7 @@
 """Sends an alert if the cluster has no leader.
 
 The state cannot change without a leader, so each node decides by itself. Of the nodes that reach each other, the first
-in order of name sends the alert. Each later node waits longer, and sends the alert only if no earlier node has sent it.
+by name sends the alert. Each later node waits longer, and sends the alert only if no earlier node has sent it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,8 @@ from peercron.tls.certificates import NodeCertificates
 log = logging.getLogger(__name__)
 
 LOOK_EVERY_S: Final = 1.0
-#: The first node sends the alert after this time without a leader. Each next node waits NEXT_NODE_S longer.
+#: The first reachable node by name sends the alert after this time without a leader. Each later node waits NEXT_NODE_S
+#: longer than the one before it.
 TOLD_AFTER_S: Final = 60.0
 NEXT_NODE_S: Final = 20.0
 #: Pause before a message is sent again to the channels that have not accepted it.
@@ -52,7 +53,7 @@ class OutageAlerts:
         self._next_try_s = 0.0
         #: Channels that have accepted this node's alert about the outage.
         self.told: tuple[str, ...] = ()
-        #: Start of an earlier outage, as wall clock in ms -> channels that do not know yet that the outage has ended.
+        #: Start of an earlier outage, as wall clock in ms -> channels that must still be told that it has ended.
         self._ended: dict[int, tuple[str, ...]] = {}
 
     async def look(self) -> None:
@@ -84,7 +85,7 @@ class OutageAlerts:
         self._next_try_s = now_s + RETRY_S
 
     async def _tell_ends(self) -> None:
-        """Report the end of each outage to the channels that know of the outage, but not yet of its end."""
+        """Send a recovery message for each ended outage to the alerted channels that have not accepted one yet."""
         for since_ms, channels in tuple(self._ended.items()):
             accepted = await self._send(NoticeKind.RECOVERED, channels, since_ms)
             left = [name for name in channels if name not in accepted and name in self._node.state.channels]
@@ -93,7 +94,7 @@ class OutageAlerts:
                 del self._ended[since_ms]
 
     def _earlier_nodes(self) -> list[str]:
-        """Return the names of the reachable nodes that come before this node in order of name."""
+        """Return the names of the reachable nodes whose names sort before this node's name."""
         rows = self._node.status()["members"]
         return sorted(row["name"] for row in rows if row["state"] in REACHED and row["name"] < self._node.name)
 
@@ -144,7 +145,7 @@ OUTAGE_ALERTS: web.AppKey[OutageAlerts] = web.AppKey("outage_alerts", OutageAler
 
 
 async def tell_outages(app: web.Application) -> AsyncIterator[None]:
-    """Check for an outage again and again while the server runs."""
+    """Check for an outage periodically while the server runs."""
     alerts = app[OUTAGE_ALERTS] = OutageAlerts(app[NODE], app[CLOCK], outbox_of(app[NODE], app), app[CERTIFICATES])
     async with repeating(alerts.look, LOOK_EVERY_S):
         yield

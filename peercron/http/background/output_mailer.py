@@ -28,12 +28,12 @@ from peercron.units import span
 
 log = logging.getLogger(__name__)
 
-#: A mail that cannot be sent is tried again for this long. After a restart of the node, this time begins again.
+#: A mail that cannot be sent is tried again for this long. A restart of the node restarts this period.
 TRIED_S_MAX: Final = 24 * 3_600.0
 FILE_NAME: Final = "mailed-outputs"
 #: First character of a line in the file. The rest of the line is the name of the output.
 MAILED, WAITS = "+", "?"
-#: After this many new lines, the file is written again, without the outputs that no longer exist.
+#: After this many new lines, the file is compacted: it is rewritten without the outputs that no longer exist.
 LINES_MAX: Final = 10_000
 
 
@@ -56,14 +56,14 @@ class OutputMailer:
         self._new_lines = 0
         #: Uid of a job -> why its last mail was not sent. A job whose last mail was sent has no entry.
         self._failures: dict[str, Failure] = {}
-        #: Whether the mail server cannot be reached. The caller resets this before it sends the next mails.
+        #: True if the mail server was unreachable. Further mails are then postponed until the caller resets this flag.
         self.server_is_down = False
 
     def recall(self, names: Collection[str]) -> Mapping[str, bool]:
         """Read from the file which of these outputs were mailed. Call this once, before the first mail.
 
-        True: the output was mailed, or its mail was given up. False: the mail must be tried again. Missing: the file
-        does not list the output.
+        Returns a mapping from the name of an output to True if its mail was sent or given up, and to False if its mail
+        must be tried again. Outputs that the file does not list are left out.
         """
         with suppress(FileNotFoundError):
             lines = self._path.read_text(encoding="ascii", errors="replace").splitlines()
@@ -94,7 +94,7 @@ class OutputMailer:
     async def mail(self, name: str, run_id: str, token: int, output: bytes, tried_s: float) -> bool:
         """Mail an output if its job asks for that. Returns False if the output must be mailed later.
 
-        `tried_s`: time since the first try.
+        `tried_s` is the time since the first try. Once it reaches TRIED_S_MAX, a mail that fails is given up.
         """
         job = self._node.state.jobs.get(run_id.partition("/")[0])
         if job is None or not job.definition.mailto:
@@ -147,6 +147,6 @@ def _user_of(task: Task) -> str:
 
 
 def _command_of(task: Task) -> str:
-    """Return the first line of a command, for the subject of a mail. Empty: the task is no command."""
+    """Return the first line of the task's command for the subject of a mail, or "" if the task is not a command."""
     text = task.shell or " ".join(task.argv) if isinstance(task, CommandTask) else ""
     return text.strip().partition("\n")[0]

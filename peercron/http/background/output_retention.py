@@ -1,4 +1,4 @@
-"""Removes outputs, and copies of outputs, that are over the limits of the node or of their job."""
+"""Removes outputs, and copies of outputs, that exceed the retention limits of the node or of their job."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ log = logging.getLogger(__name__)
 
 #: How often this node checks for new outputs.
 LOOK_EVERY_S: Final = 10.0
-#: After a restart, the node sends outputs that are younger than this. It may have stopped before it could send them.
+#: After a restart, the node sends all outputs younger than this, because it may have stopped before sending them.
 RECENT_S: Final = 600.0
 SEND_S_MAX: Final = 30.0
 #: A copy that fails is tried again after a pause. The pause grows with the time since the first try, up to this limit.
@@ -55,7 +55,7 @@ class Copy(Enum):
 
 @dataclass(slots=True)
 class Unsent:
-    """The copies that an output still needs, and when they were tried first and last."""
+    """The copies that an output still needs, and the monotonic times of the first and the latest try to make them."""
 
     copies: set[Copy]
     first_s: float = 0.0
@@ -75,7 +75,7 @@ def keepers(state: ClusterState, run_id: str, owner: str) -> list[Member]:
 
 
 def _rank(run_id: str, member_id: str) -> bytes:
-    """Return the hash by which `keepers` sorts members. The order differs between runs, but not between nodes."""
+    """Return the hash by which `keepers` sorts members. It depends on the run, and is the same on every node."""
     return blake2b(f"{run_id}\n{member_id}".encode(), digest_size=8).digest()
 
 
@@ -113,7 +113,7 @@ class OutputSender:
             await self._settle(name, run_id, token)
 
     def _look(self) -> None:
-        """Note the outputs that have appeared since the last check."""
+        """Add the outputs that have appeared since the last check to `_unsent`."""
         try:
             changed_ns = self._folder.stat().st_mtime_ns
         except FileNotFoundError:

@@ -12,7 +12,7 @@ log = logging.getLogger(__name__)
 
 @asynccontextmanager
 async def repeating(action: Callable[[], Awaitable[object]], every_s: float) -> AsyncIterator[None]:
-    """Call an async function again and again while the block runs, with a pause of `every_s` before each call.
+    """Call an async function repeatedly while the `async with` block runs, with a pause of `every_s` before each call.
 
     An unexpected error is logged, and the next call follows as usual.
     """

@@ -36,8 +36,8 @@ from peercron.tls.certificates import NodeCertificates
 log = logging.getLogger(__name__)
 
 LOOK_EVERY_S: Final = 10.0
-#: Problems of jobs are reported at once. Any other problem is reported only when it has lasted this long, and its end
-#: only when the problem has been gone this long.
+#: A problem is reported only after it has lasted this long. Likewise, its end is reported only after it has been gone
+#: this long. Problems of jobs are an exception: they are reported at once.
 STEADY_S: Final = 20.0
 REPORT_S: Final = 5.0
 #: Problems that each node reports about itself.
@@ -51,7 +51,7 @@ class ProblemWatcher:
 
     def __init__(self, node: NodePort, clock: Clock, certificates: NodeCertificates | None) -> None:
         self._node, self._clock, self._certificates = node, clock, certificates
-        #: Problem -> since when this node and the state disagree about it, in monotonic seconds.
+        #: Problem id -> monotonic time since which this node and the replicated state disagree on whether it is open.
         self._differs_since_s: dict[str, float] = {}
 
     async def look(self) -> None:
@@ -116,7 +116,10 @@ class ProblemWatcher:
 
 
 def _of_cluster(node: NodePort, now_ms: int) -> Iterator[ProblemReport | None]:
-    """Yield the problems that the leader reports, and None before each job and queue, so that the search can pause."""
+    """Yield the problems that the leader reports.
+
+    Also yields None before each job and queue, so that the caller can let other tasks of the event loop run.
+    """
     state = node.state
     for finding in of_cluster(node.status(), state):
         if finding.check == "no_spare":
@@ -136,7 +139,7 @@ def _of_cluster(node: NodePort, now_ms: int) -> Iterator[ProblemReport | None]:
 def _to_tell(state: ClusterState, now_ms: int) -> list[ProblemReport]:
     """Return reports of open problems that need a notice now: a reminder, or the first notice to a channel.
 
-    A first notice can be late, for example because of a silence.
+    A first notice can still be due after a problem has opened, for example if a silence suppressed it until now.
     """
     return [
         ProblemReport(problem.kind, problem.subject, True)

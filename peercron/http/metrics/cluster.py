@@ -22,11 +22,11 @@ from peercron.core.queries.queue_item_runs import queue_index
 from peercron.http.metrics.families import MS_PER_S, by_one_label, counter, counters, gauge, gauges, histogram
 
 #: Only this many queues have samples of their own: those that were created first. The items of all other queues are
-#: added up as OTHER.
+#: summed into one sample with the label values OTHER.
 QUEUES_SHOWN_MAX: Final = 100
 OTHER: Final = ("", "other")
-#: If a queue was not used since the node started, a request for metrics must count its in-flight items. It does this
-#: only for queues with at most this many items. Larger queues have no sample until they are used.
+#: A queue that was not used since the node started has no index, so counting its in-flight items means scanning it.
+#: Only queues with at most this many items are scanned. Larger ones have no in-flight sample until they are used.
 ITEMS_COUNTED_MAX: Final = 1_000
 #: After the first run of a job, the job has samples for both outcomes. Prometheus then sees the first failure as an
 #: increase from 0 to 1. It would ignore a counter that starts at 1.
@@ -164,7 +164,7 @@ def _queues(state: ClusterState, statistics: Statistics, now_ms: int) -> Iterato
 
 
 def _index_of(state: ClusterState, queue: Queue) -> Any:
-    """Return the queue's index, which holds the item counts. None: building the index would take too long."""
+    """Return the queue's index, which holds the item counts, or None if building it would take too long."""
     items = state.items.get(queue.key, {})
     is_cheap = queue.key in state.queue_indexes or len(items) <= ITEMS_COUNTED_MAX
     return queue_index(state, queue.key) if is_cheap else None

@@ -5,8 +5,8 @@ describe the whole cluster on every node, so take the maximum over the nodes, no
 the process starts.
 
 The number of series is bounded. At most COUNTED_JOBS_MAX jobs and QUEUES_SHOWN_MAX queues have series of their own. The
-others are added up as "other" in the namespace "", or left out. `member` and `peer` have at most MEMBERS_MAX values.
-The label of a job is not called `job` but `job_name`, because Prometheus sets a label `job` itself.
+others are summed as "other" in the namespace "", or left out. The labels `member` and `peer` have at most MEMBERS_MAX
+values. The label for a job is `job_name`, because Prometheus sets the label `job` itself.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ class Alert(JsonObject):
 
     subject: key of the job or queue, or name of the node or cluster
     count: number of failures since the problem opened
-    run: id of the last run, slot or flow that had the problem; empty: the problem is about something else
+    run: id of the last run, slot or flow that had the problem; empty if no run, slot or flow is involved
     told: channels that have been notified
     waiting: channels that will be notified soon
     """
@@ -85,9 +85,9 @@ class ChannelBody(JsonObject):
     """The settings of a channel.
 
     target: mail addresses separated by commas, a URL or a shell command
-    file: absolute path of a file that contains the secret part (the URL, or a key); every node needs this file
+    file: absolute path of a file that contains the channel's secret (its URL, or a key); every node needs this file
     digest: time of day, like 07:00, at which a summary of the last day is sent
-    quiet: hours like 22:00-07:00 in which messages wait
+    quiet: quiet hours like 22:00-07:00; messages are held back until these hours end
     timezone: time zone of `digest` and `quiet`; empty: UTC
     """
 
@@ -103,7 +103,7 @@ class ChannelView(JsonObject):
     """A channel.
 
     waiting: number of notices that are still to be sent
-    failing_since: since when no message could be sent; null: the last try succeeded, or there was none
+    failing_since: when sending began to fail; null if the last try succeeded, or nothing was sent yet
     dropped: number of notices that were dropped, because there were too many or the channel failed for too long
     """
 

@@ -1,4 +1,4 @@
-"""Client sessions of programs. Locks and deliveries that are taken in a session end with it."""
+"""Client sessions of programs. When a session ends, the locks and queue deliveries that it holds end too."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from peercron.http.openapi.parameters import text
 class ClientBody(JsonObject):
     """A new client session.
 
-    label: a name, for people
+    label: a human-readable name
     ttl: lifetime without a renewal
     """
 
@@ -23,7 +23,7 @@ class ClientBody(JsonObject):
 class ClientOpened(JsonObject):
     """A client session.
 
-    expires_in: seconds, counted from when the request was sent
+    expires_in: seconds until the session expires, counted from when the request was sent
     """
 
     client: Number
@@ -33,7 +33,7 @@ class ClientOpened(JsonObject):
 class ClientRenewed(JsonObject):
     """A client session.
 
-    expires_in: seconds, counted from when the request was sent
+    expires_in: seconds until the session expires, counted from when the request was sent
     leases: fencing tokens of the leases that end with the session, as far as the answering node knows
     """
 

@@ -25,10 +25,10 @@ class Status(JsonObject):
     healthy: true if there is a leader and all members are healthy
     leader: null if the node knows no leader
     level: feature level that all members support and use
-    tzdata: release of the time zones on the answering node
+    tzdata: version of the time zone database on the answering node
     quorum: number of voters needed for a majority
     survives: number of voters that can still fail without stopping the cluster
-    halted: why this node has stopped; null: it works
+    halted: why this node has stopped; null if it is running normally
     paused: true if the schedules of all jobs are paused
     notes: problems of the cluster or of the answering node, in sentences for people
     note_codes: a stable name for each of the notes, in the same order

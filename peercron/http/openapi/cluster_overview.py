@@ -97,12 +97,12 @@ class JobSummary(JsonObject):
     """The summary of a job. It has the keys of jobs.toml that say what starts the job, such as `schedule` or `after`.
 
     task: what the job runs, shortened to one line
-    paused_until: when the pause ends by itself; missing: there is no such time
+    paused_until: when the job resumes automatically; missing unless the job is paused for a limited time
     pause_note: note about the pause; missing: there is none
     paused_by: who paused the job; missing: not known
-    recent: the last slots, the newest last, each as [id, slot, outcome]; the id of the run is UID/id, or UID/slot if
-        id is empty, where UID is the `uid` of the job
-    last_duration_ms: time from the start to the end of the last ended run; null: it never started, or there is none
+    recent: the most recent slots, the newest last, each as [id, slot, outcome]; to get the full run id, join the job's
+        `uid` and id with a slash, using slot instead of id if id is empty
+    last_duration_ms: duration of the last run that ended; null if that run never started, or no run has ended yet
     """
 
     uid: str
@@ -147,8 +147,8 @@ class JobSummaries(JsonObject):
 class UpcomingMinute(JsonObject):
     """A minute with slots.
 
-    at: its first slot
-    slots: number of slots in it
+    at: time of the first slot in the minute
+    slots: number of slots in the minute
     jobs: some of the jobs with these slots
     """
 

@@ -190,8 +190,8 @@ _OF_RUN: Final = "The PEERCRON_TOKEN of an attempt. Its scope is `data`. It is v
 
 
 def _security(route: Route, operation: Operation) -> Iterator[Schema]:
-    """Yield the alternative ways to authenticate. An empty object stands for a cluster without tokens, or a webhook
-    with a signature.
+    """Yield the alternative ways to authenticate. An empty object means that no token is needed, which is the case in
+    a cluster without tokens and for a signed webhook call.
     """
     if operation.of_run:
         yield {"run": []}
@@ -220,7 +220,7 @@ def _types(operation: Operation) -> Iterator[Any]:
 
 
 def _anything(kind: Any) -> Schema:
-    """Return the schema for `object`, which stands for any JSON. msgspec calls this for types that it does not know.
+    """Return the schema for the type `object`: any JSON. msgspec calls this hook for types that it does not know.
 
     Any other type raises NotImplementedError, so that a mistake in a type fails the test that builds the document.
     """

@@ -21,7 +21,7 @@ class Emitted(JsonObject):
 
 
 class Pong(JsonObject):
-    """The answer to the event ping. No run was started."""
+    """The response to a webhook call whose event is `ping`. Such a call starts no run."""
 
     event: Literal["ping"]
 

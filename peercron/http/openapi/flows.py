@@ -16,14 +16,14 @@ from peercron.http.openapi.parameters import INSTANT, integer, text
 class StepView(JsonObject):
     """A step of a flow: the newest run of a job in the flow, or why the job did not run.
 
-    reason: why it waits, or why it ended like this
+    reason: why the step is waiting, or the reason for its outcome
     reason_code: stable name of the reason, for programs; empty: it has none
     run: id of the run, or of the slot that got no run; null: there is none yet
-    started_at: start of the first attempt; null: it did not start, or its run has been dropped
-    duration_ms: from the start of the first attempt to the end of the run; null: one of them is not known
+    started_at: start of the first attempt; null if the step did not start, or the cluster no longer keeps its run
+    duration_ms: from the start of the first attempt to the end of the run; null if either time is unknown
     nodes: nodes that ran its attempts, in order
     attempts: number of attempts
-    result: the JSON object that it left for later steps
+    result: the JSON object that the step returned for later steps
     after: the steps for which it waits
     """
 
@@ -48,13 +48,13 @@ class FlowView(JsonObject):
     job: job of its first run
     slot: milliseconds since 1970; all its runs have this slot
     timezone: time zone in the schedule of its first job; UTC if there is none
-    state: skipped means that nothing failed, but a step did not run, for example because its job was paused
+    state: "skipped" means that nothing failed, but a step did not run, for example because its job was paused
     reason: says which step has caused the state, and how; empty if the flow has succeeded
     params: values that it was started with; each step gets them
     started_at: start of its first run; null: that run has not started
     duration_ms: from its start to its end; null: it has not started, or has not ended
     within_ms: if it takes longer than this, a problem is reported; null: no limit
-    steps: in their order; each comes after the steps that it waits for
+    steps: the steps in dependency order: each comes after the steps that it waits for
     retry: steps that a retry would run now
     """
 
@@ -94,7 +94,7 @@ class FlowList(JsonObject):
 class FlowRetryBody(JsonObject):
     """Which steps run again. Without `from`: the steps that did not succeed, and all steps after them.
 
-    from: job of a step; it runs again with all steps after it
+    from: name of a job in the flow; its step and all steps after it run again
     dry_run: only list the steps
     """
 
@@ -114,7 +114,7 @@ class RetriedSteps(JsonObject):
     kept: list[Key]
 
 
-#: The response to a change of a flow. FlowId: its job was deleted, and the flow has been dropped.
+#: The response to a change of a flow. It is a FlowId if the flow was dropped because its job had been deleted.
 _CHANGED: Final = (FlowView, FlowId)
 _FLOW = "/v1/flows/{id}"
 _ID: Final = {"id": text("id of a flow; its slash may be sent as / or as %2F", minLength=1)}

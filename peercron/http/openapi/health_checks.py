@@ -80,7 +80,7 @@ class SliceJob(JsonObject):
 class Slices(JsonObject):
     """Jobs in mode slice with `on_absent` = skip, as the answering node knows them. They need no quorum.
 
-    doubt: why the node starts no slots now; null: it starts them
+    doubt: the clock problem that keeps the node from starting slots; null if there is none
     """
 
     node: str

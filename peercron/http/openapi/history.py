@@ -18,9 +18,9 @@ from peercron.http.routes.weekly_statistics import DAYS, DAYS_MAX
 class EndedRun(JsonObject):
     """An active or ended run, or a slot that got no run.
 
-    id: job-uid/slot; if no schedule started the run, a name like m17 stands for the slot
+    id: job-uid/slot; if no schedule started the run, a name like m17 replaces the slot in the id
     slot: milliseconds since 1970
-    reason: why it waits, or why it ended like this
+    reason: why the run is waiting, or the reason for its outcome
     reason_code: stable name of the reason, for programs; empty: it has none
     attempts: number of attempts
     nodes: nodes that ran the attempts
@@ -90,7 +90,7 @@ class History(JsonObject):
 class HistoryCopy(JsonObject):
     """A page of a node's history for another node. The format of its rows may change with each release.
 
-    gaps: periods for which this node may lack runs, each as [from, to, true if no node can fill the gap]
+    gaps: periods in which this node may lack runs, each as [from, to, final]; final is true if no node can fill the gap
     next: to get the next page, send this text as `after`; empty: this is the last page
     """
 
@@ -103,13 +103,13 @@ class HistoryCopy(JsonObject):
 class ReportTrouble(JsonObject):
     """Something that went wrong, or that is worth knowing.
 
-    what: failed or missed (slots), waiting (a run that has no node), running (a long run), lost (a node), or away (a
-        node that was lost and is back); the others are kinds of open problems
+    what: kind of trouble: "failed" or "missed" slots, a run "waiting" for a node, a run that has been "running"
+        for a long time, a "lost" node, or a node that was "away" and is back; other values are kinds of open problems
     name: the job, queue, node or cluster
     at: the slot that the trouble is about, or when the run started, the node went away or the problem opened
     count: how often it happened: for example, how many slots of the job failed
     command: a command that helps; empty: there is none
-    run: id of a run or slot that had the trouble; empty: the trouble is about something else
+    run: id of a run or slot that had the trouble; empty if no run or slot is involved
     wrong: true if it still needs attention
     """
 
@@ -129,7 +129,7 @@ class ReportTrouble(JsonObject):
 class Report(JsonObject):
     """A report of the runs, slots and nodes in a period.
 
-    counts: outcome -> how many runs and slots
+    counts: number of runs and slots with each outcome
     jobs: how many jobs had runs or slots
     wrong: whether something needs attention
     more: true if some jobs with failed or missed slots are left out
@@ -171,7 +171,8 @@ class JobWeek(JsonObject):
 class JobHistory(JsonObject):
     """The statistics of a job for each week, the newest week first.
 
-    change: growth of the median duration from the oldest week to the newest; 0.5: 50 % longer; null: unknown
+    change: relative growth of the median duration from the oldest week to the newest, such as 0.5 if runs take 50 %
+        longer; null if it is unknown
     """
 
     job: Key

@@ -182,7 +182,10 @@ def _bare(branch: Schema) -> Schema:
 
 
 def _always_with_status(schema: Schema) -> None:
-    """Mark `status` as required, because responses always have it. Requests may leave it out, which means any 2xx."""
+    """Mark the expected `status` of an HTTP call as required, because the API always includes it in its responses.
+
+    A client may still leave it out of a job definition. Any 2xx status is then accepted.
+    """
     schema["required"] = ["status"]
 
 

@@ -52,18 +52,18 @@ class LedgerEntry(JsonObject):
 class JobView(JobTable, kw_only=True):
     """A job: its definition as in jobs.toml, without default values, and its current state.
 
-    uid: unique id; a new job with the same name has another one
+    uid: unique id; a job that is deleted and created again with the same name gets a new uid
     key: namespace/name
     revision: revision of the definition, which is also the ETag of the job
     next: the next slot; null: the job or the cluster is paused, nothing is due, or the leader has not computed it yet
     last: outcome of its last slot
     incumbent: the node that runs the job, in mode standby
     line: the nodes whose turns are next, in mode turns
-    in_words: when it runs; missing for a job that does not run by the clock
-    paused_until: when the pause ends by itself; missing: there is no such time
+    in_words: the schedule in plain English; missing if the job has no time-based trigger
+    paused_until: when the job resumes automatically; missing unless the job is paused for a limited time
     pause_note: note about the pause; missing: there is none
     paused_by: who paused the job; missing: not known
-    notes: probable mistakes in the definition; only the response to a change has them
+    notes: probable mistakes in the definition; present only in the response to a change of the job
     """
 
     mode: Mode
@@ -166,8 +166,8 @@ class Explanation(JsonObject):
     """Why a job runs or does not run.
 
     why: sentences for people, the most important first
-    heard: outcomes of the jobs in `after` that have ended, while this job waits for the others; for a step of a flow,
-        see `why` instead
+    heard: while this job waits for the jobs in its `after`, the outcomes of those that have already ended; if the job
+        is a step of a flow, see `why` instead
     """
 
     job: Key

@@ -33,7 +33,7 @@ class Change(JsonObject):
     fields: in an update, the changed keys, each with [old value, new value]; null stands for a missing key
     in_words: its schedule in words; only the first 200 new or changed jobs have `in_words`, `next` and `notes`
     next: its next runs; those of a cron schedule are in its time zone, all others in UTC
-    notes: what is probably a mistake
+    notes: probable mistakes in the job's definition
     """
 
     job: Key

@@ -103,16 +103,16 @@ class AcquireBody(JsonObject):
     """A request to acquire a lock.
 
     owner: name of the holder, like node/process/thread; for people, and to find deadlocks
-    ttl: lifetime without a renewal; not needed with client or run
+    ttl: lifetime without a renewal; not needed if `client` or `run` is given
     wait: how long to wait for the lock
-    kind: kind of the lock; the default follows from shared and permits
-    permits: how many can hold a semaphore at the same time
+    kind: kind of the lock; the default follows from `shared` and `permits`
+    permits: how many holders a semaphore can have at the same time
     shared: acquire a read/write lock for reading
     delay: how long the lock stays taken after its holder was lost
-    request: name of this request; the same name gets the same grant or place in the queue
+    request: an id for this request; a retry with the same id gets the same grant, or keeps its place in the queue
     client: a client session; when it ends, the lock ends too
     run: a run; when its attempt ends, the lock ends too
-    attempt: fencing token of the attempt; needed with run
+    attempt: fencing token of the run's attempt; required if `run` is given
     """
 
     owner: Annotated[str, Meta(min_length=1, max_length=OWNER_LENGTH_MAX, pattern=PRINTABLE)]
@@ -159,7 +159,7 @@ class Released(JsonObject):
 class Fence(JsonObject):
     """The newest token of a lock, and whether the token in the request is stale.
 
-    current: the newest token that holds the lock; null: nobody holds it
+    current: the newest token that holds the lock; null if the lock has no holder
     """
 
     lock: str

@@ -24,8 +24,8 @@ class MemberView(JsonObject):
         while there is no leader; `removed` means that it is no longer a member, but may still run attempts
     drained: true if it gets no new work
     session: number of the member's session; each new session has a larger number
-    applied: index of the last log entry that it has
-    behind: number of log entries that it lacks
+    applied: index of the last log entry that the member has confirmed
+    behind: number of committed log entries that the member has not confirmed yet
     silent_ms: time since the last message of an unreachable member; null: it is reachable
     rtt_ms: round-trip time
     clock_ms: its wall clock minus the leader's

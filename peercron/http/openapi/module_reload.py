@@ -21,7 +21,7 @@ class ReloadedModule(JsonObject):
     """A module of a node.
 
     jobs: number of jobs that it defines
-    problem: why its jobs stay as they were; empty: they are up to date
+    problem: why the module's jobs were not updated; empty if they are up to date
     """
 
     module: str
@@ -32,7 +32,7 @@ class ReloadedModule(JsonObject):
 class ReloadedNode(JsonObject):
     """A node and its modules.
 
-    problem: why the node did not import its modules; empty: it did
+    problem: why the node did not import its modules; empty if it imported them
     """
 
     node: str

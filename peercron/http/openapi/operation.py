@@ -56,8 +56,9 @@ class Operation:
         parameters: name -> schema, for parameters whose meaning differs from the one in `parameters.py`.
         extra_errors: error statuses of this route, besides those that all routes of its kind have.
         missing_errors: error statuses that other routes of its kind have, but not this one.
-        of_run: which requests need the PEERCRON_TOKEN of an attempt. True: all. False: some. None: none.
-        summary: replaces the docstring of a handler that several routes share.
+        of_run: True if every request needs the PEERCRON_TOKEN of an attempt, False if only some requests need it, and
+            None if the route never needs it.
+        summary: text to use instead of the handler's docstring, for routes that share one handler.
     """
 
     id: str

@@ -73,7 +73,7 @@ QUERY: Final[Mapping[str, Schema]] = MappingProxyType(
         "force": flag("restore even if the cluster has data, such as jobs or keys; this data is replaced"),
     }
 )
-#: Schemas of request headers. `Operation.headers` has keys of this table. A key is also the name of the header, unless
+#: Schemas of request headers. `Operation.headers` refers to them by key. The key is also the name of the header, unless
 #: the schema has a `name`.
 HEADERS: Final[Mapping[str, Schema]] = MappingProxyType(
     {

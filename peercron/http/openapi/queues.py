@@ -35,10 +35,10 @@ class QueueView(JsonObject):
     items: number of all items
     ready: items that can be received now
     delayed: items whose delay is not over
-    in_flight: items that were received and are not settled yet
+    in_flight: items that were received, but not acked or nacked yet
     behind: items that wait for an earlier one of their group
     oldest_at: when the oldest item was put, or when its delay ended; items that are still delayed do not count;
-        null: there is no item, or the first 100 are all delayed
+        null if the queue is empty, or its first 100 items are all delayed
     dead: items in the dead-letter queue
     visibility: how long a received item is hidden from other receivers (visibility timeout)
     max_attempts: how often an item is received before it becomes a dead letter; 0: no limit
@@ -73,7 +73,7 @@ class QueueList(JsonObject):
 
 
 class QueueBody(JsonObject):
-    """Settings of a queue. A missing one gets its default.
+    """Settings of a queue. A setting that is left out gets its default.
 
     dead_letters: name of the dead-letter queue; default: the queue's name with .dead at its end
     """
@@ -93,7 +93,7 @@ class ItemView(JsonObject):
     """An item.
 
     payload: any JSON; an item that was put as bytes has payload_base64 instead
-    key: unique key; another item with the same key is not put
+    key: deduplication key; a put with the same key adds no second item
     group: items of one group are received one at a time, in order
     attempts: how often the item was received
     not_before: the item cannot be received before this instant
@@ -135,10 +135,10 @@ class ItemBody(JsonObject):
 
     payload: any JSON
     payload_base64: bytes
-    key: unique key; nothing is put while the queue has an item with this key, and for a while after that item was
+    key: deduplication key; the put adds nothing if the queue has an item with this key, or if such an item was recently
         acked or became a dead letter
     priority: items with a larger number are received first
-    delay: how long the item cannot be received
+    delay: time until the item can be received
     group: items of one group are received one at a time, in order
     """
 
@@ -161,7 +161,7 @@ class ReceiveBody(JsonObject):
     """How to receive items.
 
     max: maximum number of items
-    visibility: visibility timeout of this delivery; 0s: that of the queue
+    visibility: visibility timeout of this delivery; 0s: use the queue's timeout
     wait: how long to wait for the first item
     owner: name of the receiver, for people
     client: a client session; when it ends, the delivery ends too
@@ -195,7 +195,7 @@ class AckBody(JsonObject):
 class NackBody(AckBody, kw_only=True):
     """The token of a delivery, and how its items return to the queue.
 
-    delay: how long the items cannot be received
+    delay: time until the items can be received again
     reason: why the items are returned; a dead letter keeps the reason
     """
 
@@ -204,7 +204,7 @@ class NackBody(AckBody, kw_only=True):
 
 
 class ExtendBody(AckBody, kw_only=True):
-    """The token of a delivery, and its new visibility timeout, which starts now. 0s: as long as before."""
+    """The token of a delivery, and its new visibility timeout, which starts now. 0s keeps the previous duration."""
 
     visibility: DurationOrSeconds | None = "0s"
 
@@ -222,7 +222,7 @@ class NackItemsBody(NackBody, kw_only=True):
 
 
 class ExtendItemsBody(ExtendBody, kw_only=True):
-    """The token of a delivery, and its new visibility timeout, which starts now. 0s: as long as before.
+    """The token of a delivery, and its new visibility timeout, which starts now. 0s keeps the previous duration.
 
     items: ignored; the timeout applies to the whole delivery
     """
@@ -233,7 +233,7 @@ class ExtendItemsBody(ExtendBody, kw_only=True):
 class Settled(JsonObject):
     """The rest of a delivery after an ack or nack.
 
-    left: number of its items that are not settled yet
+    left: number of the delivery's items that are not acked or nacked yet
     """
 
     token: Number
@@ -243,7 +243,7 @@ class Settled(JsonObject):
 class Extended(JsonObject):
     """A delivery that was extended.
 
-    expires_in: seconds, counted from when the request was sent
+    expires_in: seconds until the new visibility timeout expires, counted from when the request was sent
     """
 
     token: Number

@@ -17,9 +17,9 @@ class AttemptView(JsonObject):
     """An attempt: one try of a run on one node.
 
     n: number of the attempt; the first is 1
-    token: fencing token; each new attempt, lock or delivery of the cluster gets a greater one; an attempt that a node
-        has started without a leader (mode slice) has its slot instead, in milliseconds
-    reason: why the attempt ended like this
+    token: fencing token, which grows with each new attempt, lock or delivery in the cluster; if a node started the
+        attempt without a leader (mode slice), the token is the time of the slot in milliseconds
+    reason: the reason for the attempt's outcome
     reason_code: stable name of the reason, for programs; empty: it has none
     note: a result that its node reported after the attempt had been counted as lost
     why: why this node was chosen
@@ -84,12 +84,12 @@ class PayloadView(JsonObject):
 class RunView(JsonObject):
     """A run: the work for one slot of a job.
 
-    id: job-uid/slot; if no schedule started the run, a name like m17 stands for the slot
+    id: job-uid/slot; if no schedule started the run, a name like m17 replaces the slot in the id
     slot: milliseconds since 1970; if no schedule started the run: time of the request or event, or the slot of the
         earlier run that this run repeats or follows
     manual: true if somebody asked for this run; false if a schedule, an event or an earlier run started it
     params: values that this run was given
-    reason: why it waits, or why it ended like this
+    reason: why the run is waiting, or the reason for its outcome
     reason_code: stable name of the reason, for programs; empty: it has none
     cause: the event that started it, or the run that it repeats; else empty
     not_before: the next attempt does not start before this instant
@@ -99,7 +99,7 @@ class RunView(JsonObject):
     parent: the run that this is a shard of
     shards: one for each node that shares the run
     asked: in mode contend: nodes that have not answered yet whether they can take the run
-    barrier_opened_at: with `sync`: the time from which on the ready shards could start; null: they still wait
+    barrier_opened_at: for a job with `sync`, when the ready shards were allowed to start; null while they wait
     flow: id of the flow that it belongs to; empty: none
     """
 
@@ -151,7 +151,7 @@ class RunList(JsonObject):
 class RunRetryBody(JsonObject):
     """How a run is repeated.
 
-    alone: true: the steps that come after this run in its flow do not run again
+    alone: if true, repeat only this run, and not the later steps of its flow
     """
 
     alone: bool = False

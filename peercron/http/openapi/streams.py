@@ -83,7 +83,8 @@ class EventSent(JsonObject):
     """One server-sent event.
 
     id: send it to any node as Last-Event-ID to continue after this event
-    event: "index" for the position of the stream, "error" for its end, "message" or missing for an event of the cluster
+    event: "index" if `data` is the position of the stream; "error" if the stream ends with an error; "message" or
+        missing if `data` is an event of the cluster
     """
 
     data: Annotated[str, Meta(extra_json_schema=_EVENT)]
@@ -95,7 +96,8 @@ class ChangeSent(JsonObject):
     """One server-sent event.
 
     id: send it to any node as Last-Event-ID to continue after this change
-    event: "index" for the position of the stream, "error" for its end, "message" or missing for a change of a key
+    event: "index" if `data` is the position of the stream; "error" if the stream ends with an error; "message" or
+        missing if `data` is a change of a key
     """
 
     data: Annotated[str, Meta(extra_json_schema=_CHANGE)]
