@@ -20,8 +20,8 @@ TOKEN_BYTES: Final = 20
 #: The format of a token, which secret scanners can search for.
 TOKEN_PATTERN: Final = r"pcr_[0-9a-f]{40}"
 ROOT: Final = "pcr_root_"
-#: How long a credential of root is valid. The clocks of its creator and of the node that checks it may differ by as
-#: much.
+#: How long a credential of root is valid. This is also how far the clock of its creator may differ from the clock of
+#: the node that checks it.
 ROOT_MS: Final = 300_000
 _TOKEN = re.compile(TOKEN_PATTERN)
 _ROOT_PURPOSE = b"peercron root"
@@ -60,7 +60,10 @@ def root_credential(secret: bytes, cluster: str, now_ms: int) -> str:
 
 
 def is_root_credential(text: str, secret: bytes, cluster: str, now_ms: int) -> bool:
-    """Return whether the text is a valid credential of root. Compares in constant time. With an empty secret: False."""
+    """Return whether the text is a valid credential of root. Compares in constant time.
+
+    Always returns False if the secret is empty.
+    """
     until, _, _ = text.removeprefix(ROOT).partition("_")
     if not (secret and text.startswith(ROOT) and until.isascii() and until.isdigit() and len(until) <= 15):
         return False
@@ -98,7 +101,7 @@ def is_run_credential(text: str, secret: bytes, cluster: str, run_id: str, token
 
 
 def attempt_of_credential(text: str, secret: bytes, cluster: str) -> tuple[str, int] | None:
-    """Check the credential of a run. Return the run id and the fencing token in it. None: the credential is invalid.
+    """Check the credential of a run. Return the run id and the fencing token in it, or None if it is invalid.
 
     >>> attempt_of_credential(run_credential(b"s", "peercron", "7f/1", 42), b"s", "peercron")
     ('7f/1', 42)
@@ -108,7 +111,10 @@ def attempt_of_credential(text: str, secret: bytes, cluster: str) -> tuple[str, 
 
 
 def parse_run_credential(text: str) -> tuple[str, int] | None:
-    """Return run id and fencing token without checking the signature. None: the text is not a credential of a run."""
+    """Return the run id and the fencing token in a run's credential, without checking the signature.
+
+    Returns None if the text does not have the format of such a credential.
+    """
     _, _, named = text.removeprefix(RUN).partition("_")
     token, _, run_id = named.partition("_")
     if not (text.startswith(RUN) and token.isascii() and token.isdigit() and len(token) <= 18):

@@ -15,7 +15,8 @@ from peercron.errors import ConfigError, Problem
 from peercron.text_decoding import TextError, decode_text, with_newlines
 from peercron.toml_errors import cure
 
-#: Maximum size of a job file, far larger than any real one. So a wrong path, such as /dev/zero, cannot fill the memory.
+#: Maximum size of a job file, far larger than any real one. The limit keeps a wrong path, such as /dev/zero, from
+#: filling the memory.
 FILE_BYTES_MAX = 64 * 1024 * 1024
 _JSON = re.compile(r"\s*(\{|\[\s*\{)")
 _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
@@ -79,7 +80,7 @@ def parse_jobs(text: str) -> dict[str, Any]:
 
 
 def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Return a JSON object. A key that occurs twice is refused as in TOML, because one value would be lost."""
+    """Build the dict of a JSON object. Raises ValueError for a duplicate key, because one value would be lost."""
     found = dict(pairs)
     if len(found) < len(pairs):
         keys = [key for key, _ in pairs]

@@ -23,8 +23,9 @@ _VALUE = re.compile(r"'[^']*'|\"[^\"]*\"|\d+")
 
 
 def located(error: ConfigError, file: JobsFile) -> ConfigError:
-    """Return the error with line numbers and job names instead of key paths like `jobs[2].name`. Equal problems are
-    summed up.
+    """Return the error with line numbers and job names instead of key paths like `jobs[2].name`.
+
+    If many problems are alike, the first ones are listed and the rest are only counted.
     """
     lines = file.text.split("\n")
     headers = [at for at, line in enumerate(lines) if _HEADER.match(line)]
@@ -32,10 +33,9 @@ def located(error: ConfigError, file: JobsFile) -> ConfigError:
 
 
 def _summary(problems: Sequence[Problem], locate: Callable[[Problem], Problem]) -> Iterator[Problem]:
-    """Yield the first problems of each kind with their places, and then how many more of this kind there are.
+    """Yield the first problems of each kind with their locations, and then how many more of this kind there are.
 
-    Only these first problems get a place. If each job of a large file had a problem, it would take hours to find the
-    places of all problems.
+    Only these first problems are located, because locating a problem in every job of a large file would take hours.
     """
     kinds: dict[str, list[Problem]] = {}
     for problem in problems:
@@ -49,9 +49,9 @@ def _summary(problems: Sequence[Problem], locate: Callable[[Problem], Problem]) 
 
 
 def _located(problem: Problem, file: JobsFile, lines: Sequence[str], headers: Sequence[int]) -> Problem:
-    """Return the problem with its place in the file: the line and the name of the job, as far as they are known.
+    """Return the problem with its location in the file: the line and the name of the job, as far as they are known.
 
-    `headers` has the places of the [[jobs]] lines in `lines`.
+    `headers` has the indexes of the [[jobs]] lines in `lines`.
     """
     found = _JOB.fullmatch(problem.path)
     if found is None:
@@ -72,13 +72,13 @@ def _located(problem: Problem, file: JobsFile, lines: Sequence[str], headers: Se
 
 
 def _line_of_key(lines: Sequence[str], path: str) -> int:
-    """Return the number of the first line that sets the key at the end of `path`. 0: there is no such line."""
+    """Return the number of the first line that sets the key at the end of `path`, or 0 if no line sets it."""
     assigned = re.compile(rf"[\s{{\[]*{re.escape(path.rpartition('.')[2])}[\s\]]*(=|$)")
     return next((at for at, line in enumerate(lines, 1) if path and assigned.match(line)), 0)
 
 
 def _line_of_name(lines: Sequence[str], name: object) -> int:
-    """Return the number of the only line with the quoted name of a job. 0: no line has it, or several have."""
+    """Return the number of the line that contains a job's name in quotes, or 0 unless exactly one line does."""
     named = [at for at, line in enumerate(lines, 1) if isinstance(name, str) and f'"{name}"' in line]
     return named[0] if len(named) == 1 else 0
 
@@ -86,7 +86,8 @@ def _line_of_name(lines: Sequence[str], name: object) -> int:
 def _line_of_job(lines: Sequence[str], start: int, end: int, key: str) -> int:
     """Return the number of the line that sets `key` in one job. The lines of the job are `lines[start:end]`.
 
-    If no line sets the key `retry.max`, for example, look for `retry`. The last resort is the first line of the job.
+    If no line sets the key `retry.max`, for example, look for `retry`. If that is missing too, return the number of the
+    job's first line.
     """
     for part in reversed(re.split(r"[.\[\]]+", key)):
         if part and not part.isdigit():

@@ -26,7 +26,8 @@ def to_json(value: object, *, naive: bool = False) -> Any:
     Conversions: datetime -> RFC 3339 instant, timedelta -> duration like 1h30m, set -> list, Enum -> its value,
     dataclass -> object. Any other object that JSON cannot represent raises TypeError.
 
-    `naive`: accept datetimes without a time zone too. Use it only if another key of the same object names the zone.
+    A datetime without a time zone raises ValueError unless `naive` is True. Set `naive` only if another key of the same
+    object names the zone.
 
     >>> to_json({"wait": timedelta(minutes=90), "day": date(2026, 12, 1)})
     {'wait': '1h30m', 'day': '2026-12-01'}
@@ -67,7 +68,7 @@ def duration_text(duration: timedelta) -> str:
 
 
 def to_param(value: object) -> str:
-    """Return a value as text for a param of a run: in JSON, but texts, dates and durations without quotes.
+    """Return a value as text for a param of a run. The text is JSON, but strings, dates and durations are unquoted.
 
     >>> to_param("mon"), to_param(True), to_param([1, 2]), to_param(date(2026, 12, 1))
     ('mon', 'true', '[1, 2]', '2026-12-01')
@@ -143,5 +144,5 @@ def _with_timedeltas(value: object, kind: object) -> object:
 
 
 def _members_of_union(kind: object) -> tuple[Any, ...]:
-    """Return the types of a union such as `str | None`. Empty: the type is no union."""
+    """Return the types of a union such as `str | None`, or () if the type is not a union."""
     return get_args(kind) if get_origin(kind) in (Union, types.UnionType) else ()

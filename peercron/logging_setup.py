@@ -45,7 +45,7 @@ class _LineFormatter(logging.Formatter):
     def fields(self, record: logging.LogRecord) -> Iterator[tuple[str, Any]]:
         """Yield name and value of each field of a log line, in order."""
         created_ms = int(record.created * 1_000)
-        # Always with milliseconds, so that lines sorted as text are in order.
+        # Always write the milliseconds, so that sorting the lines as text puts them in chronological order.
         yield "time", format_instant(created_ms) if created_ms % 1_000 else format_instant(created_ms)[:-1] + ".000Z"
         yield "level", record.levelname.lower()
         yield "node", self.node
@@ -111,7 +111,7 @@ def configure(settings: Settings, stream: TextIO | None = None, clock: Clock | N
 
 
 def rename_node(name: str) -> None:
-    """Write this name in all further lines. The cluster can give another name to a node started without --name."""
+    """Use this node name in all further log lines. The cluster may rename a node that was started without --name."""
     for handler in logging.getLogger().handlers:
         if isinstance(handler.formatter, _LineFormatter):
             handler.formatter.node = name

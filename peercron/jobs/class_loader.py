@@ -24,8 +24,8 @@ NOT_ATTRIBUTES = frozenset({"command", "shell", "http", "tcp", "class", "owner",
 #: The default of `timeout` for jobs that run in the process of an application.
 IN_PROCESS_TIMEOUT = "1m"
 _OVERLAPS = ("forbid", "allow", "queue_one", "queue_all", "replace")
-#: Keys that the first release did not have. A class from that time may use an attribute of the same name for something
-#: else. So the attribute counts as the key only if the function in this table accepts the value.
+#: Keys of jobs.toml that were added after the first release. An older job class may use an attribute of the same name
+#: for something else. So such an attribute is read as a job setting only if its value passes the test in this table.
 LATER_KEYS: dict[str, Callable[[Any], bool]] = {
     "description": lambda value: isinstance(value, str),
     "tags": lambda value: isinstance(value, str | list | tuple),
@@ -46,7 +46,7 @@ class JobClassNotFound(Exception):
 
 
 def import_user_module(module: str) -> ModuleType:
-    """Import a module. Raises JobClassNotFound if it does not exist, and whatever the module itself raises.
+    """Import a module. Raises JobClassNotFound if it does not exist. Errors in the module's own code propagate.
 
     In a Django project, the apps are loaded first, so that the module can import models.
     """
@@ -151,7 +151,9 @@ def job_keys(kind: type[Job]) -> dict[str, Any]:
 
 
 def _misspelt_keys(kind: type[Job], known: list[str]) -> list[tuple[str, str]]:
-    """Return attributes whose names resemble a key of jobs.toml, each with a hint. Otherwise a typo would be ignored.
+    """Return the attributes that look like misspelt keys of jobs.toml, each with a hint that names the right key.
+
+    Without this check, a typo would be silently ignored.
 
     Attributes that resemble one of LATER_KEYS are allowed: older classes may have `slow` and `pages`, which resemble
     `flow` and `tags`.

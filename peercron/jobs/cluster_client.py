@@ -59,7 +59,10 @@ class ClusterClient:
         self._opener = urllib.request.build_opener(*handlers)
 
     async def checkpoint(self, data: str) -> None:
-        """Store a checkpoint. Without a leader, retry for RETRY_S. Storing the same value twice does no harm."""
+        """Store a checkpoint. While there is no leader, retry for up to RETRY_S, and then raise NoLeader.
+
+        Retrying is safe, because storing the same value twice does no harm.
+        """
         body = f'{{"token":{self._token},"data":{data}}}'.encode()
         clock, pause_s = SystemClock(), PAUSE_S_MIN
         until_s = clock.monotonic() + RETRY_S
@@ -105,7 +108,7 @@ class ClusterClient:
                 response.read()
         except urllib.error.HTTPError as error:
             raise _exception(error) from None
-        except (OSError, HTTPException) as error:  # HTTPException: the connection ended within the response
+        except (OSError, HTTPException) as error:  # HTTPException: the connection closed in mid-response
             raise NoLeader(f"the node does not answer: {error}") from None
 
 
@@ -147,7 +150,7 @@ def context_from(environ: Mapping[str, str], work: Mapping[str, Any], reach: Clu
 
 
 def _item(environ: Mapping[str, str]) -> Any:
-    """Return the payload of the queue item. None: there is no item, or it is too long for the environment."""
+    """Return the queue item's payload, or None if there is no item or it is too long for an environment variable."""
     if "PEERCRON_ITEM_BASE64" in environ:
         return base64.b64decode(environ["PEERCRON_ITEM_BASE64"])
     return json.loads(environ["PEERCRON_ITEM"]) if "PEERCRON_ITEM" in environ else None

@@ -66,7 +66,7 @@ class Facts:
     shard_count: int = 1
     #: When the job's timeout ends the attempt, in UTC. None: the job has no timeout.
     deadline: datetime | None = None
-    #: The last value that an earlier attempt of this run passed to `checkpoint`. None: there is none.
+    #: The last value that an earlier attempt of this run passed to `checkpoint`, or None if none was stored.
     last_checkpoint: JsonValue = None
     #: Payload of the queue item that this run processes: JSON or bytes. None: there is no item, or its payload is
     #: longer than 100 KiB. A job can read a longer payload over HTTP, with `item_id`.
@@ -74,9 +74,10 @@ class Facts:
     item_id: int = 0
     #: True: `item` is None because the payload is too long.
     item_too_long: bool = False
-    #: Body of the webhook call that started the run: a JSON value, or bytes if it is not JSON. None: there is none.
+    #: Body of the webhook call that started the run: a JSON value, or bytes if it is not JSON. None if the run has no
+    #: webhook body.
     payload: StoredValue = None
-    #: The event that the webhook call names, such as "push". Empty: there is none.
+    #: The event that the webhook call names, such as "push". Empty if no event was named.
     event: str = ""
     #: The results of the earlier steps of the flow, by job: what `run` returned, or the result that the command wrote.
     results: Mapping[str, dict[str, JsonValue]] = field(default_factory=dict)
@@ -117,15 +118,18 @@ class _FactsAsAttributes:
             return getattr(self.facts, name)
 
     def item_as(self, kind: type[T]) -> T:
-        """Return the payload of the queue item as a dataclass or another type. TypeError: it does not fit."""
+        """Convert the queue item's payload to `kind`, such as a dataclass. Raises TypeError if it does not fit."""
         return from_json(self.item, kind, "item")
 
     def payload_as(self, kind: type[T]) -> T:
-        """Return the body of the webhook call as a dataclass or another type. TypeError: it does not fit."""
+        """Convert the webhook call's body to `kind`, such as a dataclass. Raises TypeError if it does not fit."""
         return from_json(self.payload, kind, "payload")
 
     def last_checkpoint_as(self, kind: type[T]) -> T | None:
-        """Return `last_checkpoint` as a dataclass or another type. None: there is none. TypeError: it does not fit."""
+        """Convert `last_checkpoint` to `kind`, such as a dataclass. Return None if there is no checkpoint.
+
+        Raises TypeError if the checkpoint does not fit the type.
+        """
         return None if self.last_checkpoint is None else from_json(self.last_checkpoint, kind, "last_checkpoint")
 
 
@@ -221,7 +225,7 @@ def _encode(value: object) -> str:
 
 
 def payload_value(data: bytes, content_type: str) -> StoredValue:
-    """Return the body of a webhook call as `ctx.payload` has it: JSON as its value, anything else as bytes.
+    """Convert the body of a webhook call for `ctx.payload`: JSON is parsed, and anything else stays bytes.
 
     >>> payload_value(b'{"ref": "main"}', "application/json"), payload_value(b"ref=main", "text/plain")
     ({'ref': 'main'}, b'ref=main')

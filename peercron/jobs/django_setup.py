@@ -14,7 +14,8 @@ VARIABLE: Final = "DJANGO_SETTINGS_MODULE"
 def set_up_django() -> None:
     """Load the settings that VARIABLE names, and the apps of the Django project, so that jobs can use models.
 
-    Does nothing without the variable, without Django, or if the apps are loaded already. Raises errors of the project.
+    Does nothing if the variable is not set, Django is not installed, or the apps are loaded already. Exceptions from
+    the project's own code propagate.
     """
     if os.environ.get(VARIABLE) and find_spec("django") is not None and not import_module("django.apps").apps.ready:
         import_module("django").setup()

@@ -16,7 +16,7 @@ from peercron.json_conversion import from_json
 from peercron.units import Duration
 
 P = ParamSpec("P")
-#: The parameters that a queue item or `peercron job run` can give: all but the context.
+#: The parameters of a job function except the context. A queue item or `peercron job run` supplies their values.
 Q = ParamSpec("Q")
 R = TypeVar("R", covariant=True)
 T = TypeVar("T")
@@ -24,7 +24,8 @@ T = TypeVar("T")
 Run = Callable[..., Any]
 #: A parameter without an annotation has the type of its default, if this type is listed here.
 VALUES: Final = (str, int, float, bool, bytes, list, dict, tuple, set, date, datetime, timedelta)
-#: Kinds of parameters that cannot get a value by name. A function with such a parameter gets only the context.
+#: Kinds of parameters that cannot be passed by keyword. A function with such a parameter is called with the context as
+#: its only argument.
 _WITHOUT_NAME: Final = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.POSITIONAL_ONLY)
 
 
@@ -90,8 +91,8 @@ class CallableClass(type):
     async def enqueue(cls, *args: object, delay: Duration | None = None, key: str | None = None, **more: object) -> int:
         """Put a call with these arguments into the queue of the job, and return the id of the item.
 
-        A node calls the function soon, or after the delay. While the queue has an item with this key, and for a while
-        after that item was acknowledged, nothing is added. Works anywhere a `Client` works.
+        A node calls the function soon, or after the delay. `key` prevents duplicates: nothing is added if an item with
+        the same key is in the queue or was recently acknowledged. Works anywhere a `Client` works.
 
         Raises:
             TypeError: the job has no queue, or the function does not take these arguments.
@@ -179,7 +180,7 @@ def job(function: Run | None = None, /, **keys: object) -> object:
 
 
 def _check_is_called(decorator: str, argument: object, example: str) -> None:
-    """Raise TypeError if the decorator stands above a function without saying when the job runs."""
+    """Raise TypeError if the decorator is used without arguments, such as `@every` instead of `@every("30s")`."""
     if callable(argument):
         raise TypeError(f"@{decorator} needs to know when the job runs: write @{decorator}({example})")
 

@@ -28,9 +28,9 @@ class Job:
                 ctx.log.info("slot %s, attempt %d", ctx.slot, ctx.attempt)
 
     With `queue = "mail"` the job processes a queue. Each item starts a run, which finds the payload in `ctx.item`. If
-    the run succeeds, the item is removed. Otherwise it returns to the queue, or after too many tries becomes a dead
-    letter. `concurrency` limits how many of these runs there are at a time. With `mode = "queue"` the job also has a
-    schedule: each slot puts an item into the queue, and the first node that can start another run processes it.
+    the run succeeds, the item is removed. Otherwise the item returns to the queue, or becomes a dead letter after too
+    many tries. `concurrency` limits how many of these runs there are at a time. With `mode = "queue"` the job also has
+    a schedule: each slot puts an item into the queue, and the first node that can start another run processes it.
 
     A plain `def run` runs in a thread. The run succeeds when `run` returns. If it raises an exception, the run fails,
     and its output has the traceback.
@@ -42,7 +42,7 @@ class Job:
     #: True: the class is only a base for others and not a job itself. Subclasses do not inherit this.
     abstract: ClassVar[bool] = False
     #: True: `run` is called within the application that started the node, so it can use the application's objects. An
-    #: `async def run` shares the event loop, so it must not block. Without `timeout` a run may take one minute.
+    #: `async def run` shares the event loop, so it must not block. The default `timeout` of such a job is one minute.
     in_process: ClassVar[bool] = False
 
     if TYPE_CHECKING:
@@ -107,7 +107,7 @@ def _call_to_end(run: Callable[..., object], context: PlainRunContext) -> object
         returned = run(context)
         if inspect.iscoroutine(returned):
             return asyncio.run(returned)
-    except StopIteration as stop:  # asyncio cannot pass it on from a thread, so the run would never end
+    except StopIteration as stop:  # asyncio cannot propagate it from a thread, so the run would never end
         raise RuntimeError("run raised StopIteration").with_traceback(stop.__traceback__) from None
     except SystemExit as stop:
         return stop

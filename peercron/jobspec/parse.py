@@ -33,7 +33,10 @@ _DEFAULTS_OF_MODE = {"slice": Mode.SLICE, "on_absent": Mode.SLICE}
 
 @dataclass(frozen=True, slots=True)
 class JobSpec:
-    """A job as it was written. If `paused` is None, storing the job neither pauses nor resumes it."""
+    """A parsed job: its definition, and the value of its key `paused`.
+
+    If `paused` is None, storing the job neither pauses nor resumes it.
+    """
 
     definition: Definition
     paused: bool | None = None
@@ -80,7 +83,8 @@ def read_document(document: object) -> JobsDocument:
 def document_steps(document: object) -> Generator[None, None, JobsDocument]:
     """Do the same as `read_document`, but yield before each job.
 
-    So an event loop can do other work between two jobs. A thread would compete with the event loop for the interpreter.
+    This lets an event loop do other work between two jobs. Parsing in a thread instead would compete with the event
+    loop for the GIL.
     """
     problems = _Problems("", _unknown_keys_of_document(document))
     if not isinstance(document, dict):
@@ -108,8 +112,7 @@ def read_job(table: object, *, path: str = "", owner: str = "") -> JobSpec:
         raise ConfigError(problems.found)
     definition = _definition(job, owner, problems)
     if not problems.found and (problem := words(flaw(definition))):
-        # `flaw` finds a problem for which the cluster would refuse the definition. The text of the problem starts with
-        # the key.
+        # `flaw` returns why the cluster would refuse the definition, in the form "key: message".
         key, _, message = problem.partition(": ")
         problems(key, message)
     if problems.found:
@@ -221,7 +224,7 @@ def _read_defaults(defaults: object, problems: _Problems) -> dict[str, object]:
 
 
 def _mode_that_allows(defaults: Mapping[str, object]) -> dict[str, object]:
-    """Return the keys that a job needs so that all of the defaults are allowed."""
+    """Return the extra keys (`mode` or `queue`) that a sample job needs to be valid with these defaults."""
     if defaults.get("mode") == Mode.QUEUE.value:
         return {"queue": "x"}
     modes = [mode for key, mode in _DEFAULTS_OF_MODE.items() if key in defaults]

@@ -180,7 +180,7 @@ def _render_keep(keep: Keep) -> dict[str, Any]:
 
 
 def _days(duration_ms: int) -> str:
-    """Return a duration in days if that is exact, because 90d says more than 12w6d."""
+    """Format a duration. A whole number of days is written in days, because 90d is easier to read than 12w6d."""
     return format_duration(duration_ms) if duration_ms % _DAY_MS else f"{duration_ms // _DAY_MS}d"
 
 

@@ -11,7 +11,7 @@ from peercron.units import format_duration, parse_duration_ms
 
 
 class AddProblem(Protocol):
-    """Adds a problem of the job: the key, and a message for users."""
+    """Records a problem of the job. Takes the key whose value is wrong, and a message for users."""
 
     def __call__(self, key: str, message: str) -> None: ...
 
@@ -41,7 +41,7 @@ def _parse_ms(text: str) -> int:
 
 
 def exactly_one_of(keys: Sequence[str], given: Sequence[str]) -> str:
-    """Return the message for a table that must have exactly one of some keys, but has those in `given`.
+    """Return the error message for a table that must have exactly one of `keys`. `given` lists those that it has.
 
     >>> exactly_one_of(["process", "service", "endpoint"], [])
     'give exactly one of process, service and endpoint; got none'

@@ -31,14 +31,17 @@ def render_document(jobs: Iterable[tuple[Definition, bool]]) -> dict[str, Any]:
 
 
 def render_head(definitions: Iterable[Definition]) -> dict[str, Any]:
-    """Return the keys before the first job: the version, and the owner if all jobs have the same."""
+    """Return the keys before the first job: the version, and the owner if all jobs have the same owner."""
     owners = {definition.owner for definition in definitions}
     shared = owners.pop() if len(owners) == 1 else ""
     return {"version": VERSION} | ({"owner": shared} if shared else {})
 
 
 def render_job(definition: Definition, *, paused: bool = False, owner: str = "") -> dict[str, Any]:
-    """Return a job as a table. `owner`: the owner in the head of the document. The table does not repeat it."""
+    """Return a job as a table.
+
+    `owner` is the owner in the head of the document. The table has the key `owner` only if the job's owner differs.
+    """
     table: dict[str, Any] = {"name": definition.name}
     if definition.namespace != "default":
         table["namespace"] = definition.namespace

@@ -142,7 +142,7 @@ class FlowTable(Table):
 
 
 class NotifyTable(Table):
-    """The channels for alerts about the job, the failures in a row before an alert, and the time between reminders."""
+    """Alerts about the job: the channels, how many failures in a row cause an alert, and how often to remind."""
 
     to: tuple[str, ...] = ()
     after: int = 1
@@ -160,7 +160,8 @@ class ExpectationsTable(Table):
 class KeepTable(Table):
     """Limits for the history and the outputs of the job.
 
-    `history` and `output` replace `keep_history` and `keep_output` of each node. The node's size limits still apply.
+    `history` and `output` override each node's settings `keep_history` and `keep_output` for this job. The node's size
+    limits still apply.
     """
 
     history: str | None = None
@@ -304,7 +305,7 @@ TableT = TypeVar("TableT", bound=Table)
 
 
 def convert(table: dict[str, object], kind: type[TableT], path: str) -> tuple[TableT | None, list[Problem]]:
-    """Convert a table to the type `kind`. Return the result, or None and all problems.
+    """Convert a table to the type `kind`. Return (result, []) if it is valid, and (None, all problems) otherwise.
 
     `path` is where the table is in its document. The keys are converted one by one, because msgspec stops at the first
     error.
@@ -348,7 +349,10 @@ def _unknown_key(key: str, known: Collection[str]) -> str:
 
 
 def _problem(error: str, key: str, path: str, value: object) -> Problem:
-    """Convert an error of msgspec. The error may end with the place inside the value, like "… - at `$.http.url`"."""
+    """Convert an error message of msgspec to a Problem.
+
+    The message may end with the location inside the value, like "… - at `$.http.url`".
+    """
     text, _, place = error.partition(" - at `$")
     key += place.rstrip("`")
     if found := _UNKNOWN_KEY.fullmatch(text):
@@ -403,7 +407,7 @@ def _type_of(key: str) -> Any:
 
 
 def _classes(annotation: Any) -> list[type]:
-    """Return the classes in a type: those of `int | tuple[Table, ...]` are int and Table."""
+    """Return the classes in a type annotation. For `int | tuple[Table, ...]`, these are int and Table."""
     if arguments := get_args(annotation):
         return [found for argument in arguments for found in _classes(argument)]
     return [annotation] if isinstance(annotation, type) else []

@@ -1,8 +1,8 @@
 """Other spellings of keys and values that people type.
 
-A value is read in any form that can only mean one thing: `timeout = 900`, `retry = 3`, `nodes = "a"`. An unknown
-key is refused, and the message names the key that was probably meant. The schema calls `respelled` only for values that
-it cannot read otherwise, so reading an ordinary file takes no extra time.
+A value is accepted in any unambiguous form: `timeout = 900`, `retry = 3`, `nodes = "a"`. An unknown key is refused, and
+the message names the key that was probably meant. The schema calls `respelled` only for values that it cannot read
+otherwise, so reading an ordinary file takes no extra time.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ DURATION_KEYS = frozenset(
         "output",
     }
 )
-#: Table -> the key that a single value sets: `retry = 3` means `retry = {max = 3}`.
+#: Table -> the key that is set if a single value replaces the table: `retry = 3` means `retry = {max = 3}`.
 MAIN_KEYS = {"retry": "max", "misfire": "policy", "http": "url", "flow": "overlap", "notify": "to"}
 #: Key of jobs.toml -> what other products call it.
 _SYNONYMS = {
@@ -79,7 +79,7 @@ _ISO_DURATION = re.compile(r"P(?:(\d+)W)?(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?
 
 
 def right_key(key: str) -> str:
-    """Return what the key of another product is called in jobs.toml. Empty: unknown."""
+    """Return what to write in jobs.toml instead of another product's key, or "" if no equivalent is known."""
     return _RIGHT_KEYS.get(re.sub(r"(?<=[a-z])(?=[A-Z])", "_", key).replace("-", "_").lower(), "")
 
 
@@ -102,7 +102,7 @@ def plain_duration(text: str) -> str:
 
 
 def respelled(key: str, value: Any, annotation: Any) -> Any:
-    """Convert a value to the type of its key if it can only mean one thing. Otherwise return it unchanged."""
+    """Convert a value to the type that its key requires, if the meaning is unambiguous. Otherwise return the value."""
     options = get_args(annotation) if get_origin(annotation) is not tuple else (annotation,)
     options = tuple(option for option in options if option is not type(None)) or (annotation,)
     table = next((option for option in options if hasattr(option, "__struct_fields__")), None)

@@ -212,7 +212,10 @@ def _http(table: HttpTable, add_problem: AddProblem) -> HttpTask:
 
 
 def _expected_json(value: object, add_problem: AddProblem) -> str:
-    """Return the JSON that a response must have. `value` may hold it as text, because TOML has no null."""
+    """Return the JSON that is expected in the response, as text, or "" if `value` is unset or invalid.
+
+    If `value` is a string, it is parsed as JSON. This lets users write null, which TOML does not have.
+    """
     if value is msgspec.UNSET:
         return ""
     try:
@@ -280,6 +283,9 @@ def _render_http(task: HttpTask) -> dict[str, Any]:
 
 
 def _rendered_json(text: str) -> Any:
-    """Return a JSON object as a table, and other JSON as text. An object with null is text too: TOML has no null."""
+    """Return a JSON object as a table, and any other JSON as text.
+
+    An object that contains null is also returned as text, because TOML has no null.
+    """
     value = json.loads(text)
     return value if isinstance(value, dict) and "null" not in text else text

@@ -55,7 +55,7 @@ FILE_INTERVAL_MS: Final = 1_000
 FILE_STREAK: Final = 1
 HOUR_MS: Final = 3_600_000
 DAY_HOURS: Final = 24
-#: Two instants, in seconds since 1970. Between them, every time zone with summer time changes its clocks.
+#: 1 January and 1 July 2026, in seconds since 1970. A time zone with summer time has a different UTC offset at each.
 _WINTER_AND_SUMMER: Final = (1_767_225_600, 1_782_864_000)
 #: The keys of `on` that say what the job waits for.
 _EVENT_SOURCES: Final = ("tcp", "http", "file", "event", "queue")
@@ -148,8 +148,8 @@ def _read_time(key: str, table: JobTable, add_problem: AddProblem) -> Trigger:
 def _expression_for_calendar(every_ms: int, table: JobTable) -> str:
     """Return a cron expression for an interval, if the job has a calendar and a time zone other than UTC.
 
-    Only a cron trigger has a time zone. With other triggers, the days of a calendar are those of UTC. Empty: the job
-    needs no cron expression, or there is none for this interval.
+    Such a job needs a cron trigger, because other triggers have no time zone and would use the calendar's days in UTC.
+    Returns "" for any other job, or if cron cannot express the interval.
     """
     has_calendar = table.calendar.include or table.calendar.exclude
     is_utc = table.timezone in (None, "", "UTC") or zone_named(table.timezone) is None
@@ -169,7 +169,7 @@ def _from_local_midnight(every_ms: int, timezone: str) -> Trigger:
 
 
 def _cron_expression(every_ms: int) -> str:
-    """Return a cron expression that fires at midnight and then once per interval. Empty: there is none."""
+    """Return a cron expression that fires at midnight and then once per interval, or "" if cron cannot express it."""
     if every_ms == DAY_HOURS * HOUR_MS:
         return "0 0 * * *"
     for unit_ms, units, expression in (
@@ -214,7 +214,7 @@ def _webhook_secret(table: JobTable, add_problem: AddProblem) -> EnvEntry | None
 def _on(table: OnTable, namespace: str, add_problem: AddProblem) -> Trigger:
     given = [key for key in _EVENT_SOURCES if getattr(table, key) is not None]
     if "file" in given and "event" in given:
-        given.remove("event")  # with `file`, `event` is no source: it says what happens to the file
+        given.remove("event")  # with `file`, `event` is not a source: it says what happens to the file
     if len(given) != 1:
         add_problem("on", exactly_one_of(_EVENT_SOURCES, given))
         return ManualTrigger()

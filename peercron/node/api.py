@@ -31,7 +31,7 @@ BEHIND_MAX: Final = 1_000
 
 
 def open_access_warning(http: str, *, token_required: bool) -> str:
-    """Return a warning if clients on other machines can connect without an access token. Empty: they cannot."""
+    """Return a warning if clients on other machines can connect without an access token, and "" otherwise."""
     if token_required or is_loopback(split_address(http)[0]):
         return ""
     return (

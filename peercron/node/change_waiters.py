@@ -17,12 +17,12 @@ class StateWaiters:
 
     def __init__(self, state: Callable[[], ClusterState]) -> None:
         self._state = state
-        #: (index, future): the future ends when the state is beyond the index.
+        #: (index, future): the future is resolved when the state's index is greater than this index.
         self._index_waiters: list[tuple[int, asyncio.Future[None]]] = []
         self._resource_waiters: dict[Resource, list[asyncio.Future[None]]] = {}
 
     async def wait_beyond(self, index: int, timeout_s: float) -> None:
-        """Wait until the index of the state is greater than `index`, but at most `timeout_s`."""
+        """Wait until the index of the state is greater than `index`, but for at most `timeout_s`."""
         if self._state().index <= index:
             future = self._future()
             self._index_waiters.append((index, future))
@@ -40,7 +40,7 @@ class StateWaiters:
         try:
             return await _done_within(future, timeout_s)
         finally:
-            if future.cancelled():  # the time is up, or the caller has gone
+            if future.cancelled():  # the wait timed out, or the caller was cancelled
                 waiters.remove(future)
                 if not waiters and self._resource_waiters.get(resource) is waiters:
                     del self._resource_waiters[resource]

@@ -39,9 +39,9 @@ class Leases:
     may run at different speeds. When a renewal arrives, the leader first asks a majority whether it still leads, and
     only then confirms the renewal.
 
-    A lease whose time is up is doomed: this leader proposes to end the lease, and never renews it again, because even a
-    proposal that seems lost may still be committed. The proposal is never sent to a later leader, because the later
-    leader may have confirmed a renewal.
+    A lease that has expired is called doomed: this leader proposes to end the lease, and never renews it again, because
+    even a proposal that seems lost may still be committed. The proposal is never sent to a later leader, because the
+    later leader may have confirmed a renewal.
 
     Args:
         machine: holds the state, which lists the leases.
@@ -62,7 +62,7 @@ class Leases:
     ) -> None:
         self._machine, self._clock = machine, clock
         self._submit_as_leader, self._prove_leadership, self._requests = submit_as_leader, prove_leadership, requests
-        #: The time left of each lease, while this node leads.
+        #: The expiry timers of all leases. None unless this node leads.
         self._countdown: _Countdown | None = None
         self._generation = -1
         self._timer: asyncio.TimerHandle | None = None
@@ -75,14 +75,17 @@ class Leases:
     # Methods for the leader.
 
     def lead(self) -> None:
-        """Measure the time left of each lease. Called after each turn of the consensus loop while this node leads."""
+        """Keep the expiry timers of the leases running.
+
+        Called after each turn of the consensus loop while this node leads.
+        """
         if self._countdown is None or self._generation != self._machine.generation:
             self._generation = self._machine.generation
             self._countdown = _Countdown(self._machine, self._clock.monotonic())
         self._start_timer()
 
     def stop(self) -> None:
-        """Stop measuring the leases, because this node no longer leads."""
+        """Stop the expiry timers, because this node no longer leads."""
         self._countdown = None
         self._machine.state.changed_leases = None
         if self._timer is not None:
@@ -92,7 +95,8 @@ class Leases:
     async def _confirm(self, _: str, body: Any) -> tuple[int, ...]:
         """Answer the request "renew": return how many ms each lease lasts from the arrival of the request.
 
-        0: the lease can no longer be renewed. Raises NoLeader if this node cannot prove that it leads.
+        The result is 0 for a lease that can no longer be renewed. Raises NoLeader if this node cannot prove that it
+        leads.
         """
         countdown, now_s = self._countdown, self._clock.monotonic()
         if countdown is None:
@@ -137,7 +141,7 @@ class Leases:
     # Methods for every node.
 
     async def renew(self, lease: int, timeout_s: float) -> int:
-        """Renew a lease. Return how many ms it lives, counted from this call.
+        """Renew a lease. Return for how many ms it is valid, counted from the start of this call.
 
         Raises:
             Refused: the lease has ended (stale_token).
@@ -185,8 +189,8 @@ class _Countdown:
         self._state = machine.state
         self._state.changed_leases = {}
         self._checked_s = now_s
-        #: Leases that existed before this countdown. Each call of `ended` removes some of them from here, and starts
-        #: their lifetimes, except those that a renewal has already started.
+        #: Leases that existed before this countdown began. Each call of `ended` takes a batch from this queue and
+        #: starts their timers. It skips a lease whose timer a renewal has already started.
         self._to_adopt = deque(self._state.leases)
         self._ends_ms = TimerQueue()
         self._doomed: set[int] = set()
@@ -196,7 +200,7 @@ class _Countdown:
         return bool(self._state.changed_leases or self._to_adopt or self._ends_ms)
 
     def restart(self, lease: int, now_s: float) -> None:
-        """Start the lifetime of a lease again, unless its time was up. Forget a lease that the state no longer has."""
+        """Restart the timer of a lease, unless the lease has expired. Forget a lease that the state no longer has."""
         row = self._state.leases.get(lease)
         if row is None:
             self._ends_ms.drop(str(lease))
@@ -205,16 +209,16 @@ class _Countdown:
             self._ends_ms.put(str(lease), _end_ms(now_s, row.ttl_ms))
 
     def confirmed_ms(self, lease: int) -> int:
-        """Return the lifetime that may be confirmed to the holder. 0: the lease has ended, or its time is up."""
+        """Return the lifetime in ms that the leader may confirm to the holder, or 0 if the lease is gone or expired."""
         row = self._state.leases.get(lease)
         return 0 if row is None or lease in self._doomed else row.ttl_ms
 
     def ended(self, now_s: float) -> list[int]:
-        """Return leases whose time is up. They cannot be renewed any more. Later calls return them again, until the
-        state drops them.
+        """Return the leases that have expired. They cannot be renewed any more. Later calls return them again, until
+        they are removed from the state.
 
-        To be called every CHECK_S. After a much longer pause between two calls, all leases are extended by this pause:
-        the node was stalled, and may have missed renewals.
+        Call this every CHECK_S. A much longer pause between two calls means that the node was stalled and may have
+        missed renewals. All leases are then extended by the length of the pause.
         """
         if self._ends_ms and now_s - self._checked_s > 4 * CHECK_S:
             self._ends_ms.delay(int((now_s - self._checked_s) * 1_000))

@@ -26,7 +26,8 @@ from peercron.units import counted, format_duration
 SEND_EVERY_S: Final = 2.0
 #: A status from the leader that is older than this is ignored.
 FRESH_S: Final = 5.0
-#: The status has a note about each member that has been silent for longer than this. A restart takes less time.
+#: The status has a note about each member that has been silent for longer than this. A normal restart is faster, so it
+#: causes no note.
 SILENCE_NOTED_MS: Final = 30_000
 #: States of a healthy member.
 HEALTHY: Final = frozenset({"leader", "follower", "learner"})
@@ -221,8 +222,8 @@ class ClusterStatus:
         if match:
             return "learner" if seat.role is Role.LEARNER else "follower"
         if fresh:
-            # `match` is None: the member is not connected. 0: it is connected, but has not answered this leader, so it
-            # may hang.
+            # If `match` is None, the member is not connected. If `match` is 0, the member is connected but has not
+            # answered this leader, so it may be hanging.
             return "unreachable" if match is None else "connected"
         # Without a leader no node knows the state of all members, but this node knows its own connections.
         return "up" if is_self else "connected" if seat.id in self._driver.connected else "unreachable"
@@ -283,8 +284,9 @@ def _clocks_differ(apart_ms: int, moved: MovedClock) -> str:
 
 
 def two_voters_warning(seats: Iterable[Seat]) -> str:
-    """Return a warning if the cluster has exactly two voters, because the loss of either voter stops the cluster.
-    Empty: no warning.
+    """Return a warning if the cluster has exactly two voters, and "" otherwise.
+
+    With two voters, the loss of either one stops the cluster.
     """
     voting = [seat.role for seat in seats if seat.role in VOTING]
     if len(voting) != 2:

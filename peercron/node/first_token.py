@@ -33,7 +33,7 @@ CLOCKS_DIFFER_MS: Final = 60_000
 
 
 class FirstToken:
-    """The first token of a new cluster. Exists until the cluster has stored a token.
+    """The first token of a new cluster. The node keeps this object until the cluster has stored a token.
 
     Args:
         data_dir: the node's data directory. It contains the marker file NOTE.
@@ -49,7 +49,7 @@ class FirstToken:
         self.known = KnownTokens({digest: Token(NAME, scopes, begun_ms)}, required=True)
 
     def founds(self, log: Iterable[Entry]) -> bool:
-        """Return whether the cluster is new: this node was first started before the first command of the cluster."""
+        """Return whether the cluster is new: its first command was logged after this node's first start."""
         first = next((entry for entry, _, _ in log if entry[:1] == BATCH), None)
         return first is not None and unpack(first[len(BATCH) :])[1] >= self._begun_ms - CLOCKS_DIFFER_MS
 
@@ -61,7 +61,9 @@ class FirstToken:
 def first_token(
     path: Path | None, identity: Identity, data_dir: DataDir, secret: bytes, now_ms: int
 ) -> FirstToken | None:
-    """Return the first token, and write it to `path`. None: this node is not founding a cluster, or `path` is None.
+    """Write the first token to `path` and return it.
+
+    Returns None if this node is not founding a cluster, or if `path` is None.
 
     Raises:
         ConfigError: the file cannot be written, or contains something else.

@@ -10,7 +10,9 @@ from peercron.core.model.runs import Run
 
 
 def earlier_results(state: ClusterState, run: Run) -> str | None:
-    """Return a JSON object: job -> result, for each step of the run's flow that has a result. None: there is no flow.
+    """Return the results of the steps of the run's flow as a JSON object, job -> result.
+
+    Steps without a result are left out. Returns None if the run belongs to no flow.
 
     A job of the run's namespace is listed by its name, a job of another namespace by its whole key. A shard gets the
     results of its parent's flow.

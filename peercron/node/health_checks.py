@@ -23,8 +23,8 @@ REPORT_PAUSE_S: Final = 0.5
 class HealthReporter:
     """Runs this node's health checks, and reports each result that differs from the one in the replicated state.
 
-    So a result is reported again if its report was lost, or if the cluster dropped the result because this node's
-    session had ended.
+    This also repairs losses: a result is reported again if its report was lost, or if the cluster dropped the result
+    because this node's session had ended.
 
     Args:
         member_id: the id of this node.
@@ -90,7 +90,7 @@ class HealthReporter:
             self._report()
 
     def _unreported(self) -> list[HealthReport]:
-        """Return the verdicts that differ from those in the state. Empty if this node's session is not open."""
+        """Return the verdicts that differ from those in the state, or [] if this node's session is not open."""
         state = self._machine.state
         member = state.members.get(self._member_id)
         if member is None or not member.open or member.session != self._session:

@@ -39,11 +39,11 @@ from peercron.history.limits import (
 
 log = logging.getLogger(__name__)
 
-#: Rows wait this long for further rows, so that one transaction writes many.
+#: New rows are collected for this long, so that one transaction can write many of them.
 BATCH_S: Final = 0.5
 #: Pause after a failed write.
 RETRY_S: Final = 30.0
-#: How often rows beyond the limits are deleted.
+#: How often the file is trimmed to its limits for age and size.
 TRIM_EVERY_S: Final = 600.0
 #: How long a query waits for rows that are not written yet, and how long a stopping node waits for its last rows.
 SETTLE_S: Final = 2.0
@@ -195,7 +195,7 @@ class History:
                 self._progress.set()
 
     async def _write(self, file: HistoryFile) -> None:
-        """Write the rows that wait. Earlier rows that are missing in the file come first."""
+        """Write the pending rows. If the file lacks earlier rows, first add those from the ledger."""
         loop = asyncio.get_running_loop()
         await loop.run_in_executor(self._writer, _check_room, file.path.parent)
         if not file.is_open:
@@ -208,7 +208,7 @@ class History:
         while self._waiting:
             batch = self._waiting[:ROWS_PER_WRITE_MAX]
             await loop.run_in_executor(self._writer, file.add, batch, _applied_ms(reversed(batch)))
-            if self._waiting[: len(batch)] == batch:  # False: meanwhile too many rows waited, so all were dropped
+            if self._waiting[: len(batch)] == batch:  # `_waiting` may have overflowed and been cleared meanwhile
                 del self._waiting[: len(batch)]
                 self._settled += len(batch)
             self._progress.set()
@@ -243,16 +243,16 @@ class History:
 
 
 def _keep_ms(state: ClusterState, key: str) -> int:
-    """Return the job's own limit for the age of its rows, in ms. 0: the job has no such limit, or was deleted."""
+    """Return the job's own limit for the age of its rows, in ms, or 0 if the job has no limit or was deleted."""
     job = state.jobs.get(state.job_uids.get(key, ""))
     return job.definition.keep.history_ms if job is not None else 0
 
 
 def _applied_ms(rows: Iterable[Unwritten]) -> int | None:
-    """Return the time of the first row that comes from the log. None: no row comes from the log.
+    """Return the time of the first row that was produced by a log entry, or None if there is no such row.
 
-    A change of leader does not come from the log. Its time is that of this node's clock, and the node may still lack
-    many entries from before that time.
+    Rows about a change of leader are skipped. Their time comes from this node's clock, not from the log, so the node
+    may still lack many entries from before that time.
     """
     for row in rows:
         if not isinstance(row, Incident):
@@ -263,7 +263,7 @@ def _applied_ms(rows: Iterable[Unwritten]) -> int | None:
 
 
 def _check_room(folder: Path) -> None:
-    """Raise OSError if the disk is almost full. The remaining space is for the log."""
+    """Raise OSError if the disk is almost full. The remaining space is reserved for the Raft log."""
     existing = folder if folder.exists() else folder.parent
     disk = os.statvfs(existing)
     free, size = disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize

@@ -35,10 +35,10 @@ class Network(PeerTransport, Protocol):
     """The connections to the other members."""
 
     async def start(self, host: str, port: int) -> None:
-        """Listen, and connect to the other members. OSError: cannot listen on this address."""
+        """Listen, and connect to the other members. Raises OSError if the node cannot listen on this address."""
 
     async def listen(self, host: str, port: int) -> None:
-        """Listen on one more address. OSError: the address is not available."""
+        """Listen on one more address. Raises OSError if the address is not available."""
 
     def set_peers(self, peers: Mapping[str, tuple[str, int]], hints: tuple[tuple[str, int], ...] = ()) -> None:
         """Set the addresses of the members by id. `hints` are more addresses at which members may be found."""
@@ -79,7 +79,7 @@ class NodeDependencies:
         self._certificates = certificates
 
     def data_dir(self) -> DataDir:
-        """Open and lock the data directory. DataDirError: the directory cannot be used."""
+        """Open and lock the data directory. Raises DataDirError if the directory cannot be used."""
         return DataDir(self.settings.data_dir)
 
     def credential_key(self, data_dir: DataDir) -> bytes:
@@ -98,7 +98,7 @@ class NodeDependencies:
         return FolderDisk(self.settings.data_dir / "slices", durable=self.settings.durability == "fsync")
 
     def history_file(self, identity: Identity) -> HistoryFile | None:
-        """Return the history file without opening it. None: this node keeps no history."""
+        """Return the history file without opening it, or None if this node keeps no history."""
         settings = self.settings
         path, retention = settings.data_dir / HISTORY, Retention(settings.keep_history_ms, settings.history_bytes_max)
         is_durable = settings.durability == "fsync"
@@ -109,7 +109,7 @@ class NodeDependencies:
         return secrets.token_hex(8)
 
     def network(self, identity: Identity, listener: Listener, admission: PeerAdmission) -> Network:
-        """Return the connections to the other members. They do nothing before `start`."""
+        """Return the transport to the other members. It neither listens nor connects until `start` is called."""
         key = secret_key(self.settings.secret or b"")
         credentials = Credentials(
             identity.member, identity.cluster, key, identity.incarnation, identity.address, identity.session

@@ -1,10 +1,10 @@
 """Applies the jobs that the Python modules of --import define: when a node starts, and on request.
 
-If nodes have different versions of a module, the version that was imported last wins. No node applies its jobs again by
-itself, so the versions never alternate.
+If nodes have different versions of a module, the version that was imported last wins. A node does not repeat an import
+on its own, so the jobs never flip back and forth between the versions.
 
-Jobs that are no longer in a module are deleted, unless the module cannot be imported. An import never changes jobs that
-do not belong to its module.
+Jobs that are no longer in a module are deleted. If the module cannot be imported, its jobs are kept. An import never
+changes jobs that do not belong to its module.
 """
 
 from __future__ import annotations
@@ -33,7 +33,8 @@ PAUSE_S: Final = 1.0
 _JOB: Final = re.compile(r"jobs\[(\d+)\]\.?")
 #: Codes of errors after which another try may succeed, although the errors are not `retryable`.
 _TEMPORARY: Final = frozenset({"unsupported", "unknown_outcome"})
-#: Warnings about failed imports. Each import removes the earlier ones from PROBLEMS, and logs again what still applies.
+#: Log events about failed imports. Each import removes these events from PROBLEMS, and logs them again if the problem
+#: persists.
 _WARNINGS: Final = frozenset({"import_failed", "import_refused", "import_skipped", "import_waits"})
 
 
@@ -74,7 +75,7 @@ class JobImports:
         return results
 
     async def _apply(self, found: ImportedModule) -> str:
-        """Apply the jobs of a module. Returns why that failed, or an empty text."""
+        """Apply the jobs of a module. Return "" on success, and otherwise the reason for the failure."""
         if found.document is None:
             more = {"traceback": found.traceback} if found.traceback else {}
             log.error("import_failed", extra={"module_name": found.module, "reason": found.problem} | more)
@@ -126,7 +127,7 @@ def _job_count(found: ImportedModule) -> int:
 
 
 def import_command(state: ClusterState, document: JobsDocument) -> ApplyJobs | None:
-    """Return the command that makes the owner's jobs equal to the document. None: they are equal already."""
+    """Return the command that makes the owner's jobs match the document, or None if they match already."""
     owned = {job.key: job.definition for job in state.jobs.values() if job.definition.owner == document.owner}
     skipped = skipped_jobs(state, document)
     specs = [spec for spec in document.specs if spec.key not in skipped]

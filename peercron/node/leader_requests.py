@@ -1,7 +1,7 @@
 """Sends requests that only the leader can answer, and answers those of other nodes while this node leads.
 
-Requests and answers are messages that may be lost, so a request is repeated, also to the next leader. Every request
-must therefore be idempotent.
+Requests and answers are messages that may be lost, so an unanswered request is sent again, possibly to a new leader.
+Every request must therefore be idempotent.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Follows who leads the cluster, starts and stops this node's duties as leader, and hands leadership over."""
+"""Tracks which node leads the cluster, starts and stops this node's duties as leader, and hands leadership over."""
 
 from __future__ import annotations
 
@@ -62,9 +62,9 @@ class Leadership:
         #: The current term, if this node leads in it and has committed an entry. Otherwise None.
         self._term: int | None = None
         self._wait_s = 2 * timers.election_max_ms / 1000
-        #: Monotonic seconds: the last check that found a leader, or the start of this node.
+        #: When a check last found a leader, in monotonic seconds. Initially the time at which this node started.
         self._leaderless_s = clock.monotonic()
-        #: Monotonic seconds: the last warning that there is no leader.
+        #: When this node last warned that there is no leader, in monotonic seconds.
         self._warned_s = float("-inf")
         self._clock_suspect = self._stopped = False
         self._changed = asyncio.Event()
@@ -115,7 +115,10 @@ class Leadership:
         self._changed.set()
 
     def check_clock(self) -> None:
-        """Log each change between a right and a wrong clock. A leader with a wrong clock hands leadership over."""
+        """Log when this node's clock becomes wrong or right again.
+
+        A leader with a wrong clock hands leadership over.
+        """
         replica = self._driver.replica
         if replica.clocks.suspect != self._clock_suspect:
             self._clock_suspect = replica.clocks.suspect
@@ -155,7 +158,7 @@ class Leadership:
         Raises:
             NoLeader: this node knows no leader.
         """
-        # Nearly every read calls this method, so do not start the timer of `_until` without need.
+        # Nearly every read calls this method, so avoid the cost of the timer in `_until` if the leader is known.
         if self.leader is None:
             await self._until(lambda: self.leader is not None or self._stopped, min(timeout_s, self._wait_s))
         if self.leader is None:

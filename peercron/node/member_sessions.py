@@ -55,7 +55,7 @@ class SessionOwner(Protocol):
         """Handle the cluster's refusal to open a session for this node."""
 
     async def session_lost(self) -> None:
-        """End the attempts of the session that has ended. Returns when none of them is alive."""
+        """Stop the attempts that belong to the ended session. Returns when all of them have exited."""
 
 
 class NodeSessions:
@@ -105,7 +105,7 @@ class NodeSessions:
         self._has_caught_up = False
         #: True: the peers refuse connections with this node's session number, so this node needs another number.
         self._needs_number = False
-        #: True: this node stops, and needs no further session.
+        #: True: this node is shutting down, and needs no further session.
         self._stops = False
         #: True: changed settings of this node are on their way to the cluster.
         self._reporting = False
@@ -151,7 +151,8 @@ class NodeSessions:
         A new leader gets a renewal at once, because this node's lease may have run out while there was no leader.
         Without a lease, the node starts only runs in mode slice.
 
-        Called after each turn of the consensus loop. Heartbeats make turns frequent enough.
+        Called after each turn of the consensus loop. Heartbeats cause turns often enough that the expiry needs no timer
+        of its own.
         """
         leader = self._driver.replica.kernel.leader
         if leader != self._leader:
@@ -279,15 +280,16 @@ class NodeSessions:
         """Return whether the previous session of this node is over, so that this node may open a new one.
 
         If the data directory was moved or copied, attempts of the previous session may be alive on another machine.
-        They are killed there before the leader ends that session. A new session would end the previous one at
-        once, and the cluster would give the same work to other nodes. So this node must wait.
+        Opening a new session would end the previous one at once, and the cluster would run the same work a second time.
+        So this node waits until the previous session expires. By then, the other machine has killed the attempts.
         """
         if not await self._catch_up():
             return False
         member, leases = self.member, self.leader_sessions
         if member is not None and member.open and len(self._machine.state.members) > 1:
             # The leader usually ends the previous session when its lease is over. But if this node leads, it cannot end
-            # any session before it has a new one of its own. So it asks only whether the lease is over.
+            # any session before it has a new one of its own. So a leader only checks that the lease of its previous
+            # session is over.
             is_over = leases is not None and leases.is_doomed((self._member_id, member.session))
         else:
             is_over = True

@@ -1,8 +1,8 @@
 """Decides whether a node without data founds a cluster, joins one, or waits (--expect).
 
-The nodes find each other in DNS, which may show different addresses to each node. A cluster is founded only if all of
-its founders name the same founders at the same time. A node that has begun to found a cluster never changes its mind
-while others may rely on it.
+The nodes find each other in DNS, which may show different addresses to each node. Each node announces a list of
+founders. A cluster is founded only if all nodes on a list announce this same list at the same time. A node that has
+begun to found a cluster never changes its mind while others may rely on it.
 
 Two clusters can arise only by a rare accident: before there is a leader, the nodes are split into two parts that do not
 find each other in DNS. One part has most of the founders. The other part has at least `expect` nodes, and founds
@@ -15,11 +15,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-#: After a node has named founders to another node, it names no different founders for this long. The other node needs
-#: this time to finish its round of questions, and to found the cluster.
+#: After a node has announced a list of founders to another node, it must not announce a different list for this long.
+#: The other node needs this time to finish its round of questions, and to found the cluster.
 HOLD_S: Final = 10.0
-#: A node founds a cluster only if the answers of the others are at most this old. Later, the others may have named
-#: different founders.
+#: A node founds a cluster only if the answers of the others are at most this old. After that time, the others may have
+#: announced a different list of founders.
 ROUND_S_MAX: Final = 3.0
 
 
@@ -70,7 +70,7 @@ class Wait:
 
 @dataclass(slots=True)
 class Bootstrap:
-    """Decides whether a node founds a cluster, joins one or waits. Remembers which founders it has named to others.
+    """Decides whether a node founds a cluster, joins one or waits. Remembers the founders that it announced to others.
 
     Args:
         me: the address of this node.
@@ -83,7 +83,7 @@ class Bootstrap:
     _founders: tuple[str, ...] = ()
     #: The addresses of the other nodes that this node has found.
     _sees: tuple[str, ...] = ()
-    #: The founders that this node last named to another node, and when.
+    #: The list of founders that this node last announced to another node, and when.
     _named: tuple[str, ...] = ()
     _named_s: float = field(default=float("-inf"))
 
@@ -132,7 +132,10 @@ class Bootstrap:
         )
 
     def _choose(self, answers: Mapping[str, Answer]) -> tuple[tuple[str, ...], str]:
-        """Return the founders, and why this node cannot found the cluster now. Either may be empty."""
+        """Return the founders, and the reason why this node cannot found the cluster now.
+
+        The founders are empty if they cannot be chosen yet. The reason is "" if this node is one of them.
+        """
         waiting = {address: answer for address, answer in answers.items() if isinstance(answer, Waiting)}
         known = {self.me, *self._sees, *answers, *(seen for answer in waiting.values() for seen in answer.sees)}
         if silent := sorted(known - waiting.keys() - {self.me}):
@@ -147,9 +150,10 @@ class Bootstrap:
         return founders, "" if self.me in founders else f"the cluster must first be founded by {', '.join(founders)}"
 
     def _commit_to(self, founders: tuple[str, ...], now_s: float) -> bool:
-        """Name these founders to other nodes from now on.
+        """Announce these founders to other nodes from now on, and return True.
 
-        Returns False if this node is not a founder, or has just named different founders. Then it names no founders.
+        If this node is not one of them, or has announced a different list within HOLD_S, announce no founders and
+        return False.
         """
         is_held = self._named != founders and now_s - self._named_s < HOLD_S
         self._founders = founders if self.me in founders and not is_held else ()

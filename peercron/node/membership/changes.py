@@ -25,7 +25,7 @@ log = logging.getLogger(__name__)
 CHECK_S: Final = 0.1
 #: Roles that a member may ask for.
 ROLES: Final = (Role.VOTER, Role.WITNESS, Role.LEARNER)
-#: The lowest feature level in which a learner can stay a learner. Older members would give it a vote.
+#: The lowest feature level that supports permanent learners. Members of older releases would promote them to voters.
 LEARNER_LEVEL: Final = 3
 
 Seats = tuple[Seat, ...]
@@ -103,7 +103,7 @@ class MembershipChanges:
             reason = "learners need release 0.3.0 or newer on all members: upgrade them, or join as a voter"
             raise Refused("unsupported", reason)
 
-    # Methods that return the seats after a change. None: no change is needed.
+    # Methods that return the seats after a change, or None if no change is needed.
 
     def _with_new_member(self, now: Configuration, member: str, name: str, address: str, role: str) -> Seats | None:
         if now.seat(member) is not None:

@@ -34,7 +34,7 @@ class DeadMemberRemoval:
     ) -> None:
         self._after_s, self._driver, self._last_seen, self._remove = after_s, driver, last_seen, remove
         self._task: asyncio.Task[None] | None = None
-        #: Dead members that must stay. Each is logged once.
+        #: Dead members that cannot be removed safely. They are remembered so that each is logged only once.
         self._kept: dict[str, None] = {}
 
     def check(self, now_s: float) -> None:

@@ -36,18 +36,19 @@ PAUSE_S: Final = 0.5
 #: Timeout of one question. The shorter timeout for opening the connection must expire first, because only its error
 #: says why a TLS handshake has failed.
 ANSWER_S: Final = DIAL_TIMEOUT_S + 0.5
-#: A node also asks the nodes that have asked it within this time, even if DNS does not list them.
+#: After a question from another node, this node includes the sender in its own rounds of questions for this long, even
+#: if DNS does not list the sender.
 CALLER_S: Final = 10.0
 #: Maximum number of nodes that are asked in one round. A cluster has fewer, so a DNS name with more addresses is
 #: probably wrong.
 ASKED_MAX: Final = 4 * MEMBERS_MAX
 
-#: Returns the addresses that DNS has for a HOST:PORT now. Empty: none.
+#: Returns the addresses that DNS has for a HOST:PORT now. The result may be empty.
 Resolve = Callable[[str], Awaitable[Iterable[str]]]
 
 
 async def resolve(name: str) -> list[str]:
-    """Look up a HOST:PORT in DNS. Return its IP addresses, each with this port. Empty: the lookup failed."""
+    """Look up a HOST:PORT in DNS. Return its IP addresses, each with this port, or [] if the lookup fails."""
     host, port = split_address(name)
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
@@ -93,8 +94,9 @@ async def find_cluster(
 def _is_member(dependencies: NodeDependencies) -> bool:
     """Return whether this node is a member of a cluster.
 
-    A founder does not count as a member before its log has a second entry or it has voted for another founder. Until
-    then, this function deletes its log and its membership, so that it can found or join a cluster like a new node.
+    A founder counts as a member only after its log has a second entry or it has voted for another founder. If neither
+    has happened, this function deletes the node's log and membership, and returns False. The node can then found or
+    join a cluster like a new node.
     """
     data_dir = dependencies.data_dir()
     try:
@@ -131,8 +133,8 @@ class _Inquiry:
             tls=lambda: certificates.current.peer_server if certificates else None,
             admit=lambda: self._questions < UNPROVEN_MAX,
         )
-        #: Address of a node that has asked this node a question -> when it asked. This node asks that node too, even if
-        #: it does not find the address in DNS yet.
+        #: Address of each node that has sent this node a question -> when the question arrived. These addresses are
+        #: asked in return, even if DNS does not list them yet.
         self._callers: dict[str, float] = {}
         #: How many questions are being answered.
         self._questions = 0
@@ -231,7 +233,7 @@ class _Inquiry:
 
 
 def answer_of(message: Mapping[str, Any]) -> Answer:
-    """Return the answer in a message of another node."""
+    """Parse another node's reply to the question whether it belongs to a cluster."""
     match message:
         case {"type": "waiting", "expect": int(expect), "founders": tuple(founders), "sees": tuple(sees)}:
             return Waiting(expect, tuple(map(str, founders)), tuple(map(str, sees[:ASKED_MAX])))
