@@ -1,7 +1,7 @@
-"""The limit of open files: a node uses all that its host allows, and the commands that it starts get the usual limit.
+"""The limit of open files: a node raises its soft limit to the hard limit, but its commands get the original limit.
 
 The usual soft limit is 1,024. A busy node needs more connections than that. A higher limit would harm some commands:
-`select` fails above 1,024, and some programs close every possible descriptor when they start.
+`select` fails for descriptors from 1,024 up, and some programs close every possible descriptor when they start.
 """
 
 from __future__ import annotations

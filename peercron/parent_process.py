@@ -11,9 +11,9 @@ from typing import Final
 
 #: A process that starts a node can pass its own process id in this variable.
 VARIABLE: Final = "PEERCRON_PARENT"
-#: If this variable is "1", the node imports its modules and then waits for a byte at its standard input. Until the
-#: parent sends this byte, an earlier node may use the data directory and the ports. This saves time, because the
-#: imports take most of the start.
+#: If this variable is "1", the node imports its modules and then waits for a byte on its standard input. So the parent
+#: can launch the node while an earlier node still uses the data directory and the ports, and send the byte when they
+#: are free. This saves time, because the imports take most of the startup time.
 WAIT_VARIABLE: Final = "PEERCRON_PARENT_STARTS"
 _PR_SET_PDEATHSIG: Final = 1
 

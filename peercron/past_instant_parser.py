@@ -18,7 +18,7 @@ def past_instant(text: str, now: datetime, zone: tzinfo | None) -> datetime:
         text: a duration before now, a time of day, or a date with or without a time. A time of day means its latest
             occurrence.
         now: the current time, with any offset.
-        zone: the time zone of a text without an offset. None: that of this host.
+        zone: the time zone to assume if the text has no UTC offset. None: this host's time zone.
 
     Raises:
         ValueError: the text has none of these forms.

@@ -21,12 +21,12 @@ def extra_fields(record: logging.LogRecord) -> dict[str, Any]:
 
 @dataclass(frozen=True, slots=True)
 class LoggedProblem:
-    """One warning or error, however often it was logged."""
+    """One distinct warning or error. Its repetitions only update `count` and `last_ms`."""
 
     event: str
     fields: Mapping[str, Any] = field(hash=False)
     is_error: bool
-    #: How often this problem was logged, and when for the last time (wall clock, UTC).
+    #: How many times this problem was logged. `last_ms` is the time of the latest one (wall clock, UTC).
     count: int
     last_ms: int
 
@@ -65,7 +65,7 @@ class ProblemMemory(logging.Handler):
         return tuple(self._problems.values())
 
     def forget(self, events: Collection[str]) -> None:
-        """Forget the problems with these events. The caller then logs again those that still exist."""
+        """Forget the problems with these event names. The caller must log a problem again if it still exists."""
         for key, known in tuple(self._problems.items()):
             if known.event in events:
                 self._problems.pop(key, None)

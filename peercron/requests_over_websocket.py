@@ -1,7 +1,7 @@
 """The messages of a frame connection: many HTTP requests and their responses on one WebSocket.
 
-A client sends `Requests`, and the node answers with `Responses` in any order. Both are msgpack. A request may go
-to the same routes as an operation of `POST /v1/batch`.
+A client sends `Requests`, and the node answers with `Responses` in any order. Both are encoded with msgpack. Requests
+can use the same routes that `POST /v1/batch` allows for its operations.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from typing import Final
 import msgspec
 
 PATH: Final = "/v1/frames"
-#: A request for a change may get two responses if it has this header: an early one with status ACCEPTED, and the final
-#: one. The early response says that the change has a place in the log, before the changes of all later requests. If the
-#: leader fails before the change is replicated, the change loses this place.
+#: With this header, a write request may get two responses: an early one with status ACCEPTED, and the final one. The
+#: early response says that the write has a position in the log, ahead of the writes of all later requests. If the
+#: leader fails before the write is replicated, the write loses this position.
 PREFER_ACCEPTED: Final = {"Prefer": "respond-async"}
 ACCEPTED: Final = 102
 #: Maximum size of a message. Each request and each response must fit into one message.

@@ -45,7 +45,7 @@ class StateMachine:
         self.verdicts: list[tuple[int, int, Verdict]] = []
 
     def apply(self, index: int, now_ms: int, payloads: tuple[bytes, ...]) -> None:
-        """Apply the proposals of one log entry. Malformed ones are skipped, as on every member.
+        """Apply the proposals of one log entry. Malformed proposals are skipped; all members skip the same ones.
 
         Raises:
             TooOld: only a newer version of peercron can apply the entry. The caller must not apply any further entry.
@@ -61,7 +61,7 @@ class StateMachine:
         self._log_new_level(before)
 
     def objection(self, command: Command) -> str:
-        """If some members do not know this command, return why it must not be proposed yet. Empty: all know it."""
+        """Return why the command must not be proposed yet, or "" if all members support it."""
         reason = feature_level.objection(self.state, command)
         return words(reason) if reason else ""
 
@@ -91,7 +91,7 @@ class StateMachine:
         return Restoration(self)
 
     def take_over(self, state: ClusterState) -> None:
-        """Do what `restore` does, with a state that has been read from a snapshot already."""
+        """Replace the state with `state`, which was already read from a snapshot. Otherwise the same as `restore`."""
         self._check_level("the snapshot", state)
         counting, unwritten = self.state.statistics is not None, self.state.unwritten
         self.state = state
@@ -162,7 +162,7 @@ class StateMachine:
     def _check_level(self, what: str, state: ClusterState) -> None:
         """Raise TooOld if this version does not know the feature level of the state.
 
-        The feature level can change what log entries mean.
+        This version must not continue then, because log entries can have another meaning at a higher feature level.
         """
         if state.level > feature_level.LEVEL:
             detail = f"{what} has feature level {state.level}, this version knows {feature_level.LEVEL}"

@@ -23,10 +23,10 @@ def decode_text(data: bytes, *, keep_invalid: bool = False) -> str:
 
     Args:
         data: the whole content.
-        keep_invalid: keep bytes that are not UTF-8 as surrogates, like `errors="surrogateescape"`, so that the caller
-            can refuse only the lines that have some (see `has_invalid_bytes`).
+        keep_invalid: keep bytes that are not UTF-8 as surrogates, like `errors="surrogateescape"`. The caller can then
+            refuse just the lines that contain such bytes (see `has_invalid_bytes`).
 
-    Raises TextError, which says where the first invalid byte is.
+    Raises TextError if the data cannot be decoded. The message says where the first invalid byte is.
 
     >>> decode_text("Grüße".encode("utf-16"))
     'Grüße'

@@ -17,7 +17,7 @@ _BOOLEANS = {"true": "true", "yes": "true", "on": "true", "false": "false", "no"
 
 
 def cure(text: str, error: str, *, or_json: bool = False) -> str:
-    """Return advice that can be appended to `error`, a message of the TOML parser. Empty: there is no advice.
+    """Return advice to append to `error`, a message of the TOML parser, or "" if there is no advice.
 
     `or_json`: True if the file may also be JSON.
 
@@ -49,7 +49,7 @@ def cure(text: str, error: str, *, or_json: bool = False) -> str:
 
 
 def _repeated_key(lines: Sequence[str]) -> str:
-    """Return advice that names the key that is set twice in a table, and the lines. The parser does not name them."""
+    """Return advice that names a key that is set twice in a table, and both line numbers. The parser omits these."""
     seen: dict[str, int] = {}
     for number, line in enumerate(lines, 1):
         if line.lstrip().startswith("["):

@@ -12,7 +12,7 @@ _UNITS_MS = {"w": 604_800_000, "d": 86_400_000, "h": 3_600_000, "m": 60_000, "s"
 _ACCEPTED_MS = {"y": 365 * 86_400_000, **_UNITS_MS}
 _PART = re.compile(r"(\d{1,15})(?:\.(\d{1,6}))?(ms|[ywdhms])")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-#: Ten thousand years: more than every limit, and small enough for the integers in the log.
+#: Ten thousand years. This exceeds every other duration limit, and still fits into the integers in the log.
 DURATION_MS_MAX = 10_000 * 366 * 86_400_000
 DURATION_FORM = "a duration like 250ms, 30s, 15m or 1h30m"
 INSTANT_FORM = "an instant with its offset, like 2026-12-01T10:00:00Z"

@@ -21,7 +21,7 @@ FRESH_S: Final = 5.0
 
 
 class ImportProblems:
-    """Why modules or their jobs could not be imported: on this node, and on the nodes that have sent their problems.
+    """Holds the reasons why modules or their jobs could not be imported, both on this node and on other nodes.
 
     Args:
         driver: the consensus, which knows the connections.
@@ -32,7 +32,7 @@ class ImportProblems:
     def __init__(self, driver: Driver, name_of: Callable[[str], str | None], now_s: Callable[[], float]) -> None:
         self._driver, self._name_of, self._now_s = driver, name_of, now_s
         self._own: tuple[tuple[str, str], ...] = ()
-        #: Member id -> when its problems were received, and (module, reason) of each.
+        #: Member id -> (when its problems were received, the problems as (module, reason) pairs).
         self._received: dict[str, tuple[float, tuple[tuple[str, str], ...]]] = {}
 
     def set(self, problems: Mapping[str, str]) -> None:
@@ -55,7 +55,7 @@ class ImportProblems:
         self._received[peer] = self._now_s(), problems
 
     def notes(self) -> Iterator[str]:
-        """Yield a sentence about each problem, with all nodes that have it."""
+        """Yield one sentence for each problem. The sentence names all nodes that have the problem."""
         since_s = self._now_s() - FRESH_S
         self._received = {peer: found for peer, found in self._received.items() if found[0] > since_s}
         others = {peer: problems for peer, (_, problems) in self._received.items()}

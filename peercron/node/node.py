@@ -53,7 +53,7 @@ log = logging.getLogger(__name__)
 
 #: How long a stopping node waits for its attempts to end, beyond their grace period.
 STOP_S: Final = 5.0
-#: How long a stopping node waits for short attempts to end by themselves, and the time between two checks.
+#: A stopping node waits up to SHORT_ATTEMPT_S for its attempts to end by themselves, and checks every POLL_S.
 SHORT_ATTEMPT_S, POLL_S = 1.0, 0.02
 #: Timeout for leaving the cluster.
 LEAVE_S: Final = 5.0
@@ -104,8 +104,9 @@ class Node:
         # The consensus, and the parts that submit commands to its log.
         timers = settings.timers
         self.driver = Driver(replica, self.clock, self, timers.heartbeat_ms / 1000, dependencies.journal_bytes_max)
-        #: Set when an error has halted the consensus, so that only a new start can help. It is not set at an entry of a
-        #: newer release: the node would halt there again, so it stays and tells why.
+        #: Set when an error has halted the consensus and the node must be restarted. It is not set if the cause is a
+        #: log entry from a newer release. A restart would halt at the same entry, so the node keeps running and reports
+        #: the reason.
         self.failed = asyncio.Event()
         self._proposer = Proposer(self.member_id, replica.propose, replica.propose_here, self.machine.objection)
         self._proposer.open(identity.session)
@@ -245,7 +246,7 @@ class Node:
             self._tasks.append(task)
 
     async def listen(self, host: str) -> None:
-        """Accept connections of members at one more address of this host. OSError: the address is not available."""
+        """Accept connections of members at one more address of this host. Raises OSError if it cannot listen there."""
         await self._network.listen(host, split_address(self.settings.self_address)[1])
 
     async def stop(self, *, leave: bool = False) -> None:
@@ -293,14 +294,14 @@ class Node:
         self._data_dir.close()
 
     async def _wait_for_short_attempts(self) -> None:
-        """Wait for attempts that need only a moment. If they were killed now, other nodes would repeat their work."""
+        """Give the running attempts a moment to finish. If they were killed now, other nodes would repeat the work."""
         with suppress(TimeoutError):
             async with asyncio.timeout(SHORT_ATTEMPT_S):
                 while self.supervisor.running:  # noqa: ASYNC110 - nothing signals the end of all attempts
                     await asyncio.sleep(POLL_S)
 
     async def _leave_cluster(self) -> None:
-        """Remove this node from its cluster. If that fails, the node stays a member that is down."""
+        """Remove this node from its cluster. If that fails, the cluster keeps it as a member and sees it as down."""
         self.membership.own.leaves = True
         try:
             timeout_s = LEARNER_LEAVE_S if self.membership.own.role is Role.LEARNER else LEAVE_S
@@ -314,8 +315,8 @@ class Node:
     def access(self) -> KnownTokens:
         """Return the access tokens that this node accepts now."""
         replica = self.driver.replica
-        # When this node started, its log ended at `_last_old_index`. A leader may have replaced the last entries since
-        # then by fewer ones, so the log may end earlier now.
+        # When this node started, its log ended at `_last_old_index`. Since then, a leader may have truncated the log,
+        # so it may now end before that index.
         is_behind = replica.kernel.applied < min(self._last_old_index, replica.journal.last[0])
         known = self._access_tokens.current(self.machine.state, is_behind=is_behind)
         return known if known.required or self.first_token is None else self.first_token.known
@@ -444,9 +445,9 @@ class Node:
     def _name_in_state(self) -> str:
         """Return the name by which the replicated state lists this node as an owner of slices.
 
-        After a restart, the state may be old, and without a quorum it stays old. It may then have an old name of this
-        node, such as the one that was made from its address when the cluster was founded. So while the state is old,
-        the name comes from the Raft configuration in the log.
+        After a restart, the state may be outdated, and without a quorum it cannot catch up. It may then hold an earlier
+        name of this node, such as the name derived from the node's address when the cluster was founded. So while the
+        state is outdated, this method takes the name from the Raft configuration in the log.
         """
         seat = None if self.slices.behind else self.machine.state.seats.get(self.member_id)
         seat = seat or self.membership.own.seat
@@ -459,9 +460,9 @@ class Node:
     # Statistics and periodic checks.
 
     def _start_statistics(self) -> None:
-        """Begin to count events for the metrics if all log entries from before the node's start have been applied.
+        """Begin to count events for the metrics once all log entries from before the node's start have been applied.
 
-        The previous process has counted the events of those entries.
+        Those entries are not counted, because the previous process of this node has already counted their events.
         """
         if self.machine.state.statistics is None and self.driver.replica.kernel.applied >= self._last_old_index:
             self.machine.count()

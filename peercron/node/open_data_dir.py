@@ -41,9 +41,9 @@ def identify(settings: Settings, dependencies: NodeDependencies, data_dir: DataD
 
 
 def _accept_corrected_founders(settings: Settings, dependencies: NodeDependencies, data_dir: DataDir) -> None:
-    """Let a founder start another new cluster if --peers, --self or --cluster has changed.
+    """If --peers, --self or --cluster of a founder has changed, delete its log and found a new cluster instead.
 
-    This is only possible while no other member relies on the founder's log, see `never_took_part`.
+    Does nothing if another member may already rely on the founder's log; see `never_took_part`.
     """
     known = data_dir.read()
     if known is None or not known.founded or settings.self_address not in settings.peers:
@@ -72,7 +72,7 @@ def never_took_part(dependencies: NodeDependencies, member: str) -> bool:
     disk = dependencies.disk()
     try:
         if not any(name.startswith("wal-") for name in disk.names()):
-            return False  # the log was removed, so its content is unknown
+            return False  # the log files were deleted, so it is unknown whether this node took part
         journal = Journal(disk)
         return journal.last[0] == 1 and journal.getVotedForNodeId() in (None, member)
     finally:

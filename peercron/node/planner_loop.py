@@ -15,12 +15,12 @@ from peercron.state_machine import StateMachine
 
 #: If the result of a planned command is unknown after this long, the command is planned again.
 PLAN_TIMEOUT_S: Final = 5.0
-#: Longest sleep between two checks, so that a step of the wall clock is noticed.
+#: Longest sleep between two checks, so that a jump of the wall clock is noticed.
 SLEEP_S_MAX: Final = 1.0
 #: Pause before another try if commands could not be submitted.
 BUSY_PAUSE_S: Final = 0.05
-#: Pause after slots were started. Slots that come due in the pause are started together after it, because each log
-#: entry costs time.
+#: How long the planner pauses after it has started slots. Slots that come due during the pause are started in one batch
+#: afterwards, which saves log entries and thus time.
 SLOTS_GATHERED_MS: Final = 10
 
 
@@ -37,14 +37,15 @@ class PlannerLoop:
         self._machine, self._submit, self._clock = machine, submit, clock
         self._planner: Planner | None = None
         self._generation = self._seen_index = -1
-        #: When this node began to plan as the leader, in UTC milliseconds; see `Planner`. None: it plans nothing.
+        #: When this node began to plan as the leader, in UTC milliseconds; see `Planner`. None while it is not
+        #: planning.
         self._leading_since_ms: int | None = None
         self._timer: asyncio.Handle | None = None
-        #: True: the next check runs in the next iteration of the event loop.
+        #: True if `_check` is already scheduled for the next iteration of the event loop.
         self._checks_next = False
 
     def lead(self) -> None:
-        """Make sure that this node plans for the current state.
+        """Create a planner if there is none, or if a restored snapshot has replaced the state.
 
         Called after each turn of the consensus loop while this node leads and its clock is right.
         """
@@ -68,7 +69,7 @@ class PlannerLoop:
 
     @property
     def due_ms(self) -> int | None:
-        """When the next command is due, in UTC milliseconds. None: there is none, or this node plans nothing."""
+        """When the next command is due, in UTC milliseconds. None if there is none, or if this node is not planning."""
         return self._planner.next_due_ms() if self._planner is not None else None
 
     def after_turn(self) -> None:
@@ -123,7 +124,7 @@ class PlannerLoop:
         failed = future.cancelled() or future.exception() is not None
         planner.settle(command, None if failed else future.result())
         if planner is self._planner and not self._checks_next:
-            # A log entry settles many commands. One check for all of them is enough.
+            # One log entry can bring the results of many commands. A single check after all of them is enough.
             self._cancel_timer()
             self._timer, self._checks_next = asyncio.get_running_loop().call_soon(self._check), True
 

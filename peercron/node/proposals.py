@@ -40,8 +40,7 @@ class Proposals:
     def submit(
         self, command: Command, timeout_s: float, *, once: Once | None = None, by: str = ""
     ) -> asyncio.Future[Verdict]:
-        """Submit a command to the current leader. The command is sent again until its result is known or its time is
-        up.
+        """Submit a command to the current leader, and resend it until its result is known or the timeout expires.
 
         Args:
             command: the command.

@@ -47,24 +47,25 @@ log = logging.getLogger(__name__)
 
 #: Timeout of one report to the cluster.
 REPORT_TIMEOUT_S: Final = 5.0
-#: If a report of an attempt's start or end may be lost, the node waits this long before it sends the report again.
+#: How long the node waits before it resends a report of an attempt's start or end that may have been lost.
 REPORT_PAUSE_S: Final = 0.2
 #: If the cluster refuses the report of an attempt's end for a reason that is not in DECIDED, for example an internal
 #: error, the node waits this long before it sends the report again.
 REFUSED_PAUSE_S: Final = 5.0
 #: Refusals after which the end need not be reported again, because the attempt no longer belongs to this node.
 DECIDED: Final = frozenset({Refusal.STALE_TOKEN, Refusal.STALE_SESSION, Refusal.NOT_FOUND})
-#: The start of an attempt that ends within this time is reported together with its end.
+#: The node delays the report of an attempt's start by this time. If the attempt ends meanwhile, a single report covers
+#: both the start and the end.
 SHORT_S: Final = 0.25
 #: The lowest feature level in which the report of an end can also contain the start, the result, and the use of CPU and
 #: memory.
 DETAILS_LEVEL: Final = 3
-#: Used instead of SHORT_S while this node can take no more attempts. The reason may be that too many of its attempts
-#: have not started, as far as the cluster knows. Then the report of a start makes room for another attempt.
-#: An HTTP or TCP call takes less room, so the report of its start waits CALLS_PER_UNSTARTED times as long.
+#: The shorter delay that is used instead of SHORT_S while this node can take no more attempts. The cluster limits how
+#: many attempts of a node may be unstarted, so reporting a start early can make room for another attempt. An HTTP or
+#: TCP call counts less toward that limit, so its delay is this value times CALLS_PER_UNSTARTED.
 SHORT_WITHOUT_ROOM_S: Final = 0.02
-#: After the end of an attempt was reported, further ends within this time are reported together, because each log entry
-#: costs time.
+#: After the node has reported the end of an attempt, it collects further ends for this time and reports them in one
+#: batch. This saves log entries and thus time.
 ENDS_GATHERED_S: Final = 0.01
 #: States of an attempt that has not started, as far as the cluster knows.
 NOT_STARTED: Final = frozenset({AttemptState.ASSIGNED, AttemptState.READY})
@@ -99,13 +100,14 @@ class Reconciler:
         self._member_id, self._name, self._url, self._credential_of = member_id, name, url, credential_of
         self._machine, self._clock, self._submit, self._supervisor = machine, clock, submit, supervisor
         supervisor.on_ready = self._report_ready
-        #: Attempts that were launched here. Each is dropped when its process has ended and the replicated state knows
-        #: that.
+        #: (run id, token) of the attempts that were launched on this node. An attempt is removed when its process has
+        #: ended and the replicated state no longer lists it as live.
         self._launched: dict[tuple[str, int], None] = {}
         #: Instructions being carried out, so that none is carried out twice.
         self._in_progress: set[Instruction] = set()
         self._tasks: dict[asyncio.Task[None], None] = {}
-        #: Starts that are reported later, unless the attempt ends first.
+        #: (run id, token) -> (delayed report of the attempt's start, timer that sends it). If the attempt ends first,
+        #: the timer is cancelled, and the report of the end includes the start.
         self._starts: dict[tuple[str, int], tuple[AttemptStarted, asyncio.TimerHandle]] = {}
         #: Ends of attempts that are reported when `_ends_timer` fires. While that timer is not running, each end is
         #: reported at once.
@@ -133,13 +135,14 @@ class Reconciler:
         """Let attempts start until `renew_s` before the lease ends.
 
         `stop_at_s` is the end of the lease, in monotonic seconds. `renew_s` is the time between two renewals. If less
-        than this is left, a renewal is late, because the machine or the leader is too busy. An attempt that starts then
-        may be killed, and repeated on another node. So new attempts wait for the next renewal.
+        than `renew_s` of the lease is left, a renewal is overdue, because this machine or the leader is too busy. An
+        attempt started at that point might be killed and repeated on another node. So new attempts wait for the next
+        renewal.
         """
         self._may_start_until_s = stop_at_s - renew_s
 
     def started(self, run_id: str, token: int, started_ms: int) -> None:
-        """Report the start of an attempt. In feature level 3 or higher, wait for a moment first.
+        """Report the start of an attempt. From feature level 3 on, the report is sent after a short delay.
 
         If the attempt ends during this delay, one report contains its start and its end. The delay is shorter while
         this node can take no more attempts. The cluster limits how many attempts of a node may be unstarted, so an
@@ -162,7 +165,7 @@ class Reconciler:
         return SHORT_WITHOUT_ROOM_S * (CALLS_PER_UNSTARTED if run is not None and is_call(run) else 1)
 
     def _report_ready(self, run_id: str, token: int) -> None:
-        """Report that an attempt is prepared, and waits for the other shards of its run."""
+        """Report that an attempt is prepared and is waiting for the other shards of its run."""
         instruction = ReportReady(run_id, token)
         if self._claim(instruction):
             self._background(self._report_once(AttemptReady(run_id, token)), instruction)
@@ -338,8 +341,9 @@ class Reconciler:
             try:
                 verdict = await self._submit(command, REPORT_TIMEOUT_S)
             except ProposalError as error:
-                # Only the cluster can end an attempt that it granted, so report until the cluster has decided. If
-                # another node has got the run, the cluster refuses the report as stale, which is a decision, too.
+                # The attempt stays live in the replicated state until the cluster ends it, so repeat the report until
+                # there is a verdict. If the run has moved to another node, the cluster refuses the report as stale,
+                # which also ends this loop.
                 log.info("attempt_end_not_reported_yet", extra={"run": command.run_id, "reason": str(error)})
                 await asyncio.sleep(REPORT_PAUSE_S)
             else:

@@ -32,7 +32,8 @@ class AccessTokens:
     """
 
     def __init__(self, state: ClusterState, unapplied: Iterable[Entry]) -> None:
-        #: The tokens after all unapplied entries. None: these entries change no tokens, or are applied by now.
+        #: The tokens that will exist once the unapplied entries are applied. None if those entries change no tokens, or
+        #: if they have been applied in the meantime.
         self._logged = _tokens_after(state, unapplied)
         self._applied = KnownTokens(state.tokens, required=bool(state.tokens))
 
@@ -41,7 +42,7 @@ class AccessTokens:
 
         Args:
             state: the replicated state, as far as this node has applied the log.
-            is_behind: True: this node has not applied the whole log that it had at its start.
+            is_behind: whether this node has yet to apply some of the log entries that it had at its start.
         """
         if self._logged is not None and is_behind:
             return self._logged
@@ -54,7 +55,8 @@ class AccessTokens:
 def _tokens_after(state: ClusterState, entries: Iterable[Entry]) -> KnownTokens | None:
     """Return the access tokens that exist once these entries are applied. None: the entries change no tokens.
 
-    If the entries revoke the last token, HTTP requests still need one, because the revocation may never be committed.
+    If the entries revoke the last token, the result still has `required=True`. HTTP requests then still need a token,
+    because the revocation may never be committed.
     """
     scratch = ClusterState(tokens=dict(state.tokens), now_ms=state.now_ms)
     changed, required, seen = False, bool(state.tokens), set()

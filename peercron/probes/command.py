@@ -13,7 +13,8 @@ from functools import cache
 from peercron.open_files_limit import SOFT_AT_START
 from peercron.probes.limits import KILL_WAIT_S, OUTPUT_BYTES_MAX
 
-#: Prefixes of variables that commands do not get: the settings of the node, which include secrets.
+#: Environment variables with these prefixes are not passed to commands. They hold the node's settings, including
+#: secrets.
 _PRIVATE = ("PEERCRON_", "CREDENTIALS_DIRECTORY")
 
 
@@ -34,8 +35,8 @@ async def run_command(argv: Sequence[str]) -> tuple[int, str]:
     command.
 
     Raises:
-        OSError: the command cannot be started. But on a host with setpriv or prlimit, these programs start the command,
-            and a failed start is only seen from their exit code and output.
+        OSError: the command cannot be started. If the host has setpriv or prlimit, the command is started through
+            them. A failed start then raises nothing, and shows only in the returned exit code and output.
     """
     reads, writes = os.pipe()
     tail = _Tail()
@@ -75,14 +76,14 @@ async def _start(argv: Sequence[str], output: int) -> asyncio.subprocess.Process
 
 @cache
 def _die_with_node() -> tuple[str, ...]:
-    """Return a prefix that kills the command when the node dies. Empty if the host lacks setpriv (util-linux)."""
+    """Return an argv prefix that kills the command when the node dies, or () if the host lacks setpriv (util-linux)."""
     found = shutil.which("setpriv")
     return (found, "--pdeathsig", "KILL", "--") if found else ()
 
 
 @cache
 def _usual_file_limit() -> tuple[str, ...]:
-    """Return a prefix that gives the command the usual limit of open files. Empty if the host lacks prlimit."""
+    """Return an argv prefix that restores the original limit of open files, or () if the host lacks prlimit."""
     found = shutil.which("prlimit")
     return (found, f"--nofile={SOFT_AT_START}:", "--") if found else ()
 

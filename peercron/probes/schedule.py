@@ -22,7 +22,7 @@ class Target:
 
 
 def target(check: Check, host: str) -> Target:
-    """Return the target of a check. Jobs with the same check get equal targets, so that they share the probes."""
+    """Return the target of a check. Jobs with the same check get equal targets, so one probe serves all of them."""
     return Target(replace(check, name="", observers=0), host if check.by_peers else "")
 
 

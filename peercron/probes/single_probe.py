@@ -41,7 +41,7 @@ class Prober:
         self._threads = ThreadPoolExecutor(THREADS_MAX, "health")
 
     async def look(self, probe: Probe, host: str, timeout_s: float) -> Result:
-        """Run a probe and return its result. After `timeout_s` the result is a failure.
+        """Run a probe and return its result. A probe that takes longer than `timeout_s` returns a failure.
 
         `host`: the host of the checked node. A probe that names only a port connects to this host.
         """

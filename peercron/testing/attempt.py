@@ -87,7 +87,8 @@ class LocalAttempt:
         self._kind, self._timeout_s = kind, timeout_ms / 1_000
         self._cluster, self._on_checkpoint, self._on_end = cluster, on_checkpoint, on_end
         self._loop: asyncio.AbstractEventLoop | None = None
-        #: These replace Client and SyncClient, but have only shared state, locks and queues.
+        #: `client` and `plain_client` stand in for Client and SyncClient. They support only shared state, locks and
+        #: queues.
         self.client: Any = LocalClient(cluster, facts)
         self.plain_client: Any = BlockingProxy(self.client, self._wait)
         self._forced_end: AttemptEnd | None = None
@@ -113,7 +114,7 @@ class LocalAttempt:
             self._task.add_done_callback(lambda _: timer.cancel())
 
     async def _perform(self, context: RunContext) -> Any:
-        """Run the class. Returns what `run` returns, or SystemExit, which would otherwise end the test."""
+        """Run the job class and return its result. SystemExit is caught and returned, because it would end the test."""
         try:
             return await perform(self._kind, context)
         except SystemExit as stop:

@@ -42,7 +42,7 @@ class ClusterAccess(Protocol):
     state: ClusterState
 
     def do(self, command: Command) -> Done:
-        """Apply a command. Raises Refused."""
+        """Apply a command. Raises Refused if the cluster refuses it."""
         ...
 
     async def changed(self) -> None:
@@ -51,7 +51,7 @@ class ClusterAccess(Protocol):
 
 
 class LocalState:
-    """Replaces `peercron.client.state.State`, but has no `watch`."""
+    """Stands in for `peercron.client.state.State`, but has no `watch`."""
 
     def __init__(self, cluster: ClusterAccess) -> None:
         self._cluster = cluster
@@ -103,7 +103,7 @@ class LocalState:
 
 
 class LocalLock:
-    """Replaces `peercron.client.locks.Lock`. The end of the attempt releases the lock. A `ttl` is ignored."""
+    """Stands in for `peercron.client.locks.Lock`. The lock is released when the attempt ends. A `ttl` is ignored."""
 
     def __init__(
         self, cluster: ClusterAccess, node: str, name: str, wait: Duration | None, claim: Claim, lock: Lock
@@ -170,7 +170,7 @@ class LocalLock:
 
 
 class LocalQueue:
-    """Replaces `peercron.client.queues.Queue`, but has only `put`. Tests read the items with `LocalCluster.queued`."""
+    """Stands in for `peercron.client.queues.Queue`, but has only `put`. Tests read items with `LocalCluster.queued`."""
 
     def __init__(self, cluster: ClusterAccess, name: str) -> None:
         self._cluster, (self._namespace, self._name) = cluster, name_parts("queue", name)
@@ -192,7 +192,7 @@ class LocalQueue:
 
 
 class LocalClient:
-    """Replaces `peercron.Client`, but has only shared state, locks and queues."""
+    """Stands in for `peercron.Client`, but has only shared state, locks and queues."""
 
     def __init__(self, cluster: ClusterAccess, facts: Facts) -> None:
         self._cluster, self._facts = cluster, facts
@@ -223,7 +223,7 @@ class LocalClient:
 
 
 class BlockingProxy:
-    """Wraps an object of one of the classes above for jobs that run in a thread.
+    """Wraps a LocalClient, LocalState, LocalLock or LocalQueue for jobs that run in a thread.
 
     Its methods block instead of returning coroutines, and `async with` becomes `with`.
     """

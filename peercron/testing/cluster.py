@@ -62,8 +62,8 @@ from peercron.testing.virtual_time_loop import VirtualLoop
 from peercron.units import Duration
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
-#: Maximum number of rounds of planning, applying and starting at one instant. A cluster that needs more never becomes
-#: idle.
+#: Maximum number of rounds of planning, applying and starting at one instant. If more are needed, the cluster is
+#: assumed to be in an endless loop and raises AssertionError.
 ROUNDS_MAX = 10_000
 
 
@@ -89,7 +89,7 @@ class LocalCluster:
         self._leases = _Leases()
         #: Set when something happened that the planner or the nodes may have to react to.
         self._wake = asyncio.Event()
-        #: Set when a command is applied, and then replaced by a new event.
+        #: Wakes the callers of `changed`. Each applied command sets this event and replaces it with a new one.
         self._changed = asyncio.Event()
         #: Node -> number of its session.
         self._sessions = dict.fromkeys(nodes, 0)
@@ -199,16 +199,16 @@ class LocalCluster:
         return None if found is None else decoded(found.value)
 
     def crash_after_checkpoints(self, count: int) -> None:
-        """Let jobs store `count` more checkpoints. Then crash and restart the node that has stored the last one.
+        """Make a node crash and restart when it stores the `count`-th checkpoint from now, counted over all jobs.
 
-        If the run gets another attempt, this attempt finds the last checkpoint.
+        If the interrupted run gets another attempt, the new attempt finds that checkpoint in `ctx.last_checkpoint`.
         """
         self._checkpoints_until_crash = count
 
     # Methods that move the clock.
 
     def _run_until(self, done: Callable[[], bool], until_ms: int | None = None) -> None:
-        """Run the cluster until the condition is true, or until this instant."""
+        """Run the cluster until `done()` is true or the clock reaches `until_ms`."""
         self._loop.run_until_complete(self._run(done, until_ms))
 
     async def _run(self, done: Callable[[], bool], until_ms: int | None) -> None:
@@ -342,7 +342,7 @@ class LocalCluster:
         self._do(PutJob(spec.definition, paused=spec.paused))
 
     def do(self, command: Command) -> Done:
-        """Apply a command that comes from a job or a test. Raises Refused."""
+        """Apply a command that comes from a job or a test. Raises Refused if the cluster refuses it."""
         if (problem := oversize(command)) is not None:
             raise RefusedError(*problem)
         done = self._do(command)

@@ -80,7 +80,7 @@ def _count_runs(state: ClusterState, job_key: str, flow_id: str) -> int:
 
 
 def outcome_of(state: ClusterState, run_id: str, error: BaseException | None) -> Outcome:
-    """Return the outcome of a run, or of a slot that got no run. Raises RunNotFound."""
+    """Return the outcome of a run, or of a slot that got no run. Raises RunNotFound if the id is unknown."""
     run = run_queries.find_run(state, run_id)
     if run is not None:
         return Outcome(run.id, _instant(run.slot_ms), run.state.value, words(run.reason), len(run.attempts), error)

@@ -14,7 +14,7 @@ T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 
-#: Real time that a server has for its answer. If open connections are silent for longer, the clock advances.
+#: How long the loop waits in real time for data on open connections. If none arrives, the virtual clock advances.
 ANSWER_S: Final = 0.5
 
 
@@ -28,13 +28,14 @@ class _Selector(selectors.DefaultSelector):
     def __init__(self, clock: ManualClock) -> None:
         super().__init__()
         self._clock = clock
-        #: Number of running threads. While there are any, real time has to pass.
+        #: Number of running threads. While any thread runs, `select` waits in real time.
         self.threads = 0
-        #: The programs that jobs have started. While one runs, real time has to pass.
+        #: The subprocesses that jobs have started. While any of them runs, `select` waits in real time.
         self.programs: list[asyncio.SubprocessTransport] = []
         #: Functions to call once each, when nothing more can happen at the current instant.
         self.on_idle: list[Callable[[], None]] = []
-        #: False: all open connections were silent for ANSWER_S, so no answer is expected before the clock advances.
+        #: False after all open connections were silent for ANSWER_S. `select` then does not wait ANSWER_S again until
+        #: the clock has advanced or data has arrived.
         self._expects_answer = True
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:

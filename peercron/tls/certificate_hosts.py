@@ -31,7 +31,7 @@ def _common_names(certificate: Mapping[str, Any]) -> list[str]:
 
 
 def _matches(pattern: str, host: str) -> bool:
-    """Return whether a name of a certificate covers the host. `*` stands for the first part of a name, and no more."""
+    """Return whether a name in a certificate matches the host. A leading `*` matches exactly one DNS label."""
     if not pattern.startswith("*."):
         return pattern.rstrip(".") == host
     _, dot, parent = host.partition(".")

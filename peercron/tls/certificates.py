@@ -19,7 +19,8 @@ log = logging.getLogger(__name__)
 
 #: The files of --tls-cert, --tls-key and --tls-ca are checked for changes this often.
 CHECK_S: Final = 10.0
-#: Maximum number of steps of each side when this node makes a handshake with itself. A handshake needs fewer.
+#: Maximum number of `do_handshake` calls per side when this node tests its certificate in a handshake with itself. A
+#: normal handshake finishes in fewer calls.
 HANDSHAKE_ROUNDS: Final = 10
 MS_PER_DAY: Final = 86_400_000
 
@@ -80,7 +81,7 @@ class NodeCertificates:
 
     @classmethod
     def of(cls, settings: TlsSettings) -> NodeCertificates | None:
-        """Return the certificate in the settings of a node; None: it uses no TLS."""
+        """Load the certificate that a node's settings name. Return None if the node uses no TLS."""
         if settings.tls_cert is None or settings.tls_key is None:
             return None
         host, http_host = split_address(settings.self_address)[0], split_address(settings.http_advertised)[0]
@@ -179,7 +180,7 @@ def _certificates(option: str, path: Path) -> list[Certificate]:
 
 
 def _refusal(server: ssl.SSLContext, client: ssl.SSLContext, host: str) -> str:
-    """Return why members with the same settings would refuse the certificate. Empty: they accept it.
+    """Return why members with the same settings would refuse the certificate, or "" if they would accept it.
 
     The node connects to itself within this process, so that OpenSSL judges the certificate as in a real connection.
     """
@@ -209,7 +210,7 @@ def _verdict(error: ssl.SSLError) -> str:
 
 
 def _version(path: Path) -> tuple[int, int, int] | None:
-    """Return three numbers that change when the file is written or replaced. None: `stat` fails."""
+    """Return (inode, size, mtime) to detect that the file was written or replaced, or None if `stat` fails."""
     try:
         found = path.stat()
     except OSError:

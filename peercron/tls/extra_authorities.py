@@ -7,7 +7,7 @@ import ssl
 from functools import lru_cache
 from typing import Final
 
-#: Maximum number of files whose authorities stay in memory. Health checks use these authorities every few seconds.
+#: Maximum number of CA files whose TLS contexts are cached. Health checks need their context every few seconds.
 FILES_KEPT: Final = 64
 
 

@@ -35,7 +35,7 @@ def first_to_expire(own: Sequence[Certificate], trusted: Sequence[Certificate]) 
     """Return the certificate that expires first: the node's own, or one of those that issued it.
 
     Args:
-        own: the node's certificate, and then others that it sends.
+        own: the node's certificate, followed by the rest of the chain that the node sends to peers.
         trusted: the root certificates. If several have the same name, the one that expires last counts.
     """
     chain = [own[0]]
@@ -63,7 +63,7 @@ def _elements(data: bytes) -> Iterator[tuple[int, bytes, bytes]]:
     at = 0
     while at < len(data):
         length, start = data[at + 1], at + 2
-        if length & 0x80:  # a long element: this byte says how many bytes its length takes
+        if length & 0x80:  # long form: the low 7 bits say how many of the following bytes hold the length
             start += length & 0x7F
             length = int.from_bytes(data[at + 2 : start])
         yield data[at], data[start : start + length], data[at : start + length]

@@ -1,11 +1,12 @@
 """Codec: turns rows and commands of the core into msgpack and back, by their type annotations.
 
 A row is an array of its fields, in order. If a field may hold rows of several types, a short tag before the row names
-the type; see `type_tags`. A newer version can add fields at the end of a row (see `core.feature_level`). Such fields
-are left out if they and all fields after them have their defaults. A reader gives missing fields their defaults.
+the type; see `type_tags`. A newer version can add fields at the end of a row (see `core.feature_level`). The writer
+omits such an added field if that field and all later ones have their defaults. The reader fills in the defaults of
+missing fields.
 
-The tags, and the order and types of the fields, are the format: they may change only together with `FORMAT`. Tests
-compare them with stored bytes.
+The format consists of the tags and of the order and types of the fields. To change any of them, you must also change
+`FORMAT`. Tests compare them with stored bytes.
 
 - No version can read malformed bytes, so all members skip them.
 - An unknown row, field or enum value comes from a newer version. A node that reads one in the log must stop.
@@ -102,7 +103,7 @@ def _row_codec(row: type) -> tuple[Encode, Decode]:
                 values[place] = encode(values[place])
         return values
 
-    # Rows that consist of defaults are common. They share one object.
+    # Rows in which every field has its default are common, so `decode_row` returns one shared object for them.
     usual = row() if all(field.default is not dataclasses.MISSING for field in fields) else None
     usual_data = None if usual is None else tuple(encode_row(usual))
 
@@ -213,7 +214,7 @@ def encoder(annotation: Any) -> Encode:
 
 
 def decoder(annotation: Any) -> Decode | None:
-    """Return a function that decodes values of one annotated type. None: values of this type need no decoding."""
+    """Return a function that decodes values of one annotated type, or None if such values need no decoding."""
     decode = _codec(annotation)[1]
     return None if decode is _same else decode
 

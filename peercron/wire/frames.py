@@ -1,9 +1,10 @@
 """Frames: turn the byte stream between two members into authenticated payloads, and back. This module does no IO.
 
 Both ends send a greeting with their name and a fresh nonce. They derive one key per direction from the cluster's secret
-and both greetings. Each end then proves with its first frame that it has the secret. Each frame carries a keyed BLAKE2b
-of its number and its content, so frames cannot be forged, changed, repeated or dropped unnoticed. Only the greeting is
-parsed before it is authenticated; its size is limited. The content is not encrypted here; use TLS for that.
+and both greetings. Each end then proves with its first frame that it has the secret. Each frame carries a MAC (keyed
+BLAKE2b) of its sequence number and its content, so frames cannot be forged, changed, repeated or dropped unnoticed.
+Only the greeting is parsed before it is authenticated; its size is limited. The content is not encrypted here; use TLS
+for that.
 
 The greeting names the oldest and the newest protocol version that its sender speaks. Both ends use the newest version
 that they share. New versions may only add elements at the end of the greeting, because all versions must be able to
@@ -60,8 +61,8 @@ class Credentials:
     incarnation: str = ""
     #: HOST:PORT at which other members reach this one.
     address: str = ""
-    #: The number of this member's newest session. It has a random part. So if two processes use copies of one data
-    #: directory, their numbers differ.
+    #: The number of this member's newest session. It has a random part, so two processes that use copies of the same
+    #: data directory get different numbers.
     session: int = 0
 
 
@@ -83,7 +84,7 @@ class Channel:
     """One end of a connection: turns received bytes into payloads, and payloads into bytes to send.
 
     Args:
-        credentials: of this member.
+        credentials: this member's identity and key.
         nonce: NONCE_BYTES of fresh randomness.
         dialer: True: this end made the connection.
         expect: the member id that must answer; None: any member with the secret.
@@ -119,7 +120,7 @@ class Channel:
         return _MAGIC + _LENGTH.pack(len(self._greeting)) + self._greeting
 
     def take(self) -> bytes:
-        """Return the bytes that the handshake has to send."""
+        """Return the pending handshake bytes, which the caller must send to the peer. Each byte is returned once."""
         outgoing, self._outgoing = self._outgoing, b""
         return outgoing
 
@@ -136,7 +137,7 @@ class Channel:
         return _LENGTH.pack(len(payload)) + mac + payload
 
     def receive(self, data: bytes) -> list[bytes]:
-        """Take received bytes. Returns the payloads that these bytes complete.
+        """Process bytes from the peer, and return the payloads of the frames that are now complete.
 
         Raises:
             PeerRejected: the peer is not a member of this cluster, or the stream was changed. Close the connection.
@@ -204,7 +205,7 @@ class Channel:
 
     def _check_cluster(self, claim: Claim) -> None:
         cluster = self._credentials.cluster
-        # A node without a cluster may connect to a member, to join its cluster. No member may connect to such a node.
+        # A node without a cluster may connect to a member in order to join. A member must not connect to such a node.
         joining = not cluster if self._dialer else not claim.cluster
         if self._dialer and cluster and not claim.cluster:
             raise PeerRejected(f"{claim.member} belongs to no cluster yet")

@@ -13,7 +13,7 @@ from peercron.wire.untyped_msgpack import pack, unpack
 
 @dataclass(frozen=True, slots=True)
 class PlanRecord:
-    """The plan of a job, as of log index `index`. `plan` None: the node no longer starts the job's slots."""
+    """The plan of a job as of log index `index`. `plan` is None if the node no longer starts the job's slots."""
 
     uid: str
     index: int
@@ -41,7 +41,8 @@ class SlotEndRecord:
 class SlotsReportedRecord:
     """The cluster has the results of the job's slots up to `through_ms`, or does not need them.
 
-    This concerns only results that come before this record in the journal. Later ones must still be reported.
+    This record covers only the results that precede it in the journal. Results that are recorded after it must still be
+    reported, even if their slots are not later than `through_ms`.
     """
 
     uid: str

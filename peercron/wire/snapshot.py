@@ -54,7 +54,7 @@ def blocks(frozen: dict[str, Any]) -> Iterator[bytes]:
 
 
 def content(frozen: dict[str, Any]) -> Iterator[bytes]:
-    """Return the bytes for `digest`: all tables, row by row. They do not depend on the size of blocks."""
+    """Return the bytes that `digest` hashes: all tables, row by row. The block size does not affect these bytes."""
     for head, rows in _tables(frozen):
         yield _pack(head)
         yield from rows or ()
@@ -84,7 +84,7 @@ def read_snapshot(chunks: Iterable[bytes]) -> ClusterState:
 class SnapshotReader:
     """Reads a snapshot piece by piece, so that the event loop can do other work in between.
 
-    `feed` and `finish` raise what `read_snapshot` raises. For bytes that are no snapshot, `feed` also raises
+    `feed` and `finish` raise the same errors as `read_snapshot`. If the bytes are not a snapshot, `feed` may also raise
     ValueError, TypeError and similar errors.
     """
 

@@ -2,10 +2,12 @@
 
     magic (8), format (4) | length (4), header in JSON | length (4), chunk | … | zero (4) | file size (8) | digest (32)
 
-The numbers in parentheses are the lengths of the fields in bytes. Numbers in the file are big-endian. A chunk holds up
-to CHUNK_CONTENT_BYTES of `wire.snapshot` blocks, cut anywhere, and is compressed on its own (zlib). A restore sends it
-as one part, unchanged. The digest is BLAKE2b of all bytes before it. The file ends with that digest in every format. So
-an intact file of a newer version can be told from a damaged one.
+The numbers in parentheses are the lengths of the fields in bytes. Numbers in the file are big-endian. The stream of
+`wire.snapshot` blocks is cut into chunks of up to CHUNK_CONTENT_BYTES, regardless of block boundaries. Each chunk is
+compressed separately (zlib). A restore uploads each chunk unchanged, as one part.
+
+The digest is the BLAKE2b hash of all bytes before it. Every format version ends with this digest, so a reader can
+distinguish an intact file of a newer version from a damaged file.
 """
 
 from __future__ import annotations
@@ -22,7 +24,8 @@ from peercron.core.limits import RESTORE_PART_BYTES_MAX
 from peercron.errors import SnapshotDamaged, SnapshotTooNew
 from peercron.units import counted
 
-#: Contains a line end. A transfer in text mode changes the line end, so that the reader notices the damage.
+#: Ends with CR LF to detect a transfer in text mode: such a transfer changes these bytes, so the reader refuses the
+#: file.
 MAGIC: Final = b"PCSNAP\r\n"
 FORMAT: Final = 1
 DIGEST_BYTES: Final = 32
@@ -114,7 +117,7 @@ class SnapshotFileReader:
         self.size = 0
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Take the next bytes. Returns the chunks that are now complete, still compressed.
+        """Process the next bytes of the file. Return the chunks that are now complete, still compressed.
 
         Raises:
             SnapshotDamaged: the bytes are malformed.

@@ -10,8 +10,8 @@ from peercron.errors import SnapshotDamaged, SnapshotTooNew, TooOld
 from peercron.wire.snapshot import SnapshotChecker, SnapshotReader, SnapshotUnreadable
 from peercron.wire.snapshot_file import decompress_chunk
 
-#: Maximum number of parts that are read each time a part arrives. It is more than one, so that a member that restarts
-#: during the restore, and must read all parts again, can catch up.
+#: Maximum number of parts that are read each time a part arrives. A member that restarts during the restore must read
+#: all earlier parts again. It can catch up only if this number is greater than one.
 PARTS_PER_ARRIVAL: Final = 2
 #: Errors that malformed bytes can cause while they are read.
 _UNREADABLE: Final = (
@@ -87,7 +87,7 @@ class Staging:
             self._reading.feed(part)
 
     def take(self, state: ClusterState) -> ClusterState | None:
-        """Return the state in the staged parts. None: parts are missing or damaged.
+        """Return the state that the staged parts contain, or None if parts are missing or damaged.
 
         The result is the same on all members.
 

@@ -20,7 +20,7 @@ from peercron.wire.frames import Credentials, secret_key
 
 log = logging.getLogger(__name__)
 
-#: Pause between two rounds of requests: the first pause, and the longest one.
+#: The pause between two rounds of requests starts at the first value and grows up to the second.
 PAUSE_S: Final = (0.1, 2.0)
 #: The node gives up after this many successive rounds in which every address of --join rejected the connection. A
 #: member that dies during the handshake also seems to reject the connection, so one round is not enough.
@@ -40,11 +40,11 @@ async def join(
         settings: the settings of the new node.
         data_dir: its data directory.
         fresh: returns a random id.
-        certificates: for TLS. None: no TLS.
+        certificates: the node's TLS certificates, or None if it uses no TLS.
 
     Returns:
-        the settings. If the node has just joined, they have the addresses of more members, and the name that the
-            cluster gave this node.
+        the settings. If the node has just joined, `join` in them also lists the members that the answer named, and
+            `name` is the name that the cluster gave this node.
 
     Raises:
         Refused: the cluster refused this node.
@@ -79,7 +79,7 @@ class _Joiner:
         self._settings, self._identity, self._certificates = settings, identity, certificates
         self._addresses = settings.join
         self._rng = random.Random()
-        #: Address of a member -> why it did not admit this node, as logged last.
+        #: Address of a member -> the last logged reason why that member did not admit this node.
         self._logged: dict[str, str] = {}
 
     async def ask_until_admitted(self) -> Mapping[str, Any]:
@@ -97,7 +97,7 @@ class _Joiner:
             delay_s = min(delay_s * 1.6, PAUSE_S[1])
 
     async def _ask(self, address: str, rejections: dict[str, PeerRejected]) -> Mapping[str, Any] | None:
-        """Return the answer of a member that admits this node. None: ask again later.
+        """Ask one member to admit this node. Return its answer if it does, or None if this node must ask again later.
 
         Raises:
             Refused: the cluster refused this node.
@@ -144,11 +144,11 @@ class _Joiner:
 
 
 async def _check_own_address(settings: Settings) -> None:
-    """Raise ConfigError if this node cannot listen. A member that cannot listen would count as dead."""
+    """Raise ConfigError if this node cannot listen on its address. If it joined anyway, it would count as dead."""
     loop = asyncio.get_running_loop()
     host, port = split_address(settings.self_address)
     try:
-        # With `start_serving`, a cancelled call would leave the address in use.
+        # With `start_serving=True`, cancelling this call would leave the socket open and the address in use.
         server = await loop.create_server(asyncio.Protocol, host, port, start_serving=False)
     except OSError as error:
         message = f"cannot listen on {settings.self_address}: {error.strerror or error}"

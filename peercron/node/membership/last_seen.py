@@ -5,22 +5,23 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-#: A longer gap between two updates means that this node itself stood still, for example because its machine was
-#: suspended.
+#: If two calls of `LastSeen.update` are further apart than this, this node itself was paused, for example because its
+#: machine was suspended.
 GAP_S_MAX: Final = 10.0
 
 
 class LastSeen:
     """The time of the last contact with each member, in monotonic seconds. `update` must be called every two seconds.
 
-    If there was no contact with a member yet, this is the time of the first update that lists the member.
+    For a member that was never connected, the stored time is that of the first `update` that listed the member.
     """
 
     def __init__(self) -> None:
         self._seen_s: dict[str, float] = {}
         self._updated_s = float("inf")
-        #: When this node became the leader. After a standstill (see GAP_S_MAX): when this node went on. Infinite: this
-        #: node does not lead. Earlier silence of a member does not count: it may have talked to another leader.
+        #: When this node became the leader, or resumed after a pause (see GAP_S_MAX). Infinity if it is not the leader.
+        #: `silent_while_leading_s` counts only from this time, because a member may have talked to another leader
+        #: before.
         self._leading_s = float("inf")
 
     def update(self, members: Iterable[str], connected: Iterable[str], now_s: float) -> None:

@@ -4,8 +4,8 @@ After a restart, a node has only the state of its last snapshot, until a leader 
 Suppose that the other members have lost their data meanwhile. Then their majority can begin a new log under the same
 cluster id. Members compare logs only by index and term, so the node could mistake the new log for its old one.
 
-To prevent this, the node rejects members whose data directory was replaced. The state may not name the old directory
-yet, so the node also looks for it in the uncommitted log.
+To prevent this, the node rejects members whose data directory was replaced. For that it needs the id of each member's
+old directory. The state may not contain this id yet, so the node also looks for it in the uncommitted log.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def incarnations(entries: Iterable[Entry], recoveries: int) -> dict[str, str]:
     of the cluster, only the sessions after it count.
 
     Args:
-        entries: the log after the last entry that the state contains.
+        entries: the log entries that have not been applied to the state yet.
         recoveries: how often the cluster had been recovered before the first of these entries.
     """
     found: dict[str, str] = {}

@@ -22,7 +22,7 @@ REMOVE_S: Final = 5.0
 
 
 class Membership:
-    """This node's own membership and, while it leads, the changes of members and the removal of dead ones.
+    """Manages this node's own membership. On the leader, it also handles membership changes and removes dead members.
 
     Args:
         settings: the node's settings.
@@ -32,7 +32,8 @@ class Membership:
         state: returns the replicated state.
         requests: sends requests to the leader.
         resign: starts to hand leadership to another member.
-        session_reported: called with the session that another process seems to have opened under this node's id.
+        session_reported: called with a session number when a peer reports that another process seems to have opened
+            that session under this node's id.
     """
 
     def __init__(

@@ -25,7 +25,7 @@ async def ask_member(
     """Send a request to the node at an address, and return its answer.
 
     Raises:
-        PeerRejected: the node has another secret, or is no node of peercron.
+        PeerRejected: the other node has a different secret, or is not a peercron node.
         OSError, TimeoutError: there is no answer.
     """
     tls = certificates.current.peer_client if certificates else None
@@ -74,7 +74,7 @@ async def _exchange(
 
 
 async def read(reader: asyncio.StreamReader) -> bytes:
-    """Return the next bytes. Empty: the connection is closed or broken."""
+    """Return the next bytes, or b"" if the connection is closed or broken."""
     try:
         return await reader.read(READ_BYTES)
     except ConnectionError:

@@ -19,12 +19,12 @@ from peercron.wire.frames import Claim
 
 log = logging.getLogger(__name__)
 
-#: Timeout of one request to admit a new member, and of one request to change this node's seat. A seat is a member's
-#: entry in the Raft configuration.
+#: Timeouts of one request to the leader: ADMIT_S to admit a new member, RESEAT_S to change this node's seat. A seat is
+#: a member's entry in the Raft configuration.
 ADMIT_S: Final = 5.0
 RESEAT_S: Final = 5.0
-#: If this node's seat still differs from its settings after the answer of the leader, the node asks again after this
-#: time.
+#: How long this node waits before it asks again, if the leader has answered but the node's seat still differs from the
+#: node's settings.
 ANSWERED_PAUSE_S: Final = 10.0
 #: Rejection codes that end this node's membership. Other codes, such as "certificate", are only logged.
 FINAL: Final = frozenset({"removed", "wiped"})
@@ -49,7 +49,8 @@ class OwnMembership:
         on_reconfigured: called when a new configuration is active or committed.
         logged_incarnations: member id -> id of the member's data directory, for members that the state does not list
             yet.
-        session_reported: called with the session that another process seems to have opened under this node's id.
+        session_reported: called with a session number when a peer reports that another process seems to have opened
+            that session under this node's id.
     """
 
     def __init__(
@@ -72,7 +73,7 @@ class OwnMembership:
         self.expelled = ""
         #: The code of the reason in `expelled`.
         self.expelled_code = ""
-        #: True: this node is leaving the cluster, so its removal is no problem.
+        #: True if this node is leaving the cluster on purpose. Its removal is then not logged as an error.
         self.leaves = False
         #: Set when this node is expelled.
         self.ended = asyncio.Event()
@@ -91,7 +92,8 @@ class OwnMembership:
     def had_leader(self) -> bool:
         """Whether the cluster has had a leader, as far as this node knows.
 
-        A cluster that a node joins has had one. In a new cluster, the first leader adds the second entry of the log.
+        Always true for a node that joined an existing cluster. For a founder, it is true once the log has a second
+        entry, because the first leader adds that entry.
         """
         return not self._identity.founded or self._driver.replica.journal.last[0] > 1
 
@@ -108,7 +110,7 @@ class OwnMembership:
         return self.seat.role if self.seat is not None else Role.VOTER
 
     def start(self, connections: Connections) -> None:
-        """Connect to the members in the log. Also try the addresses of --peers and --join: members may listen there."""
+        """Connect to the members that the log lists, and also look for members at the --peers and --join addresses."""
         self._connections = connections
         self._connect()
 
@@ -155,8 +157,9 @@ class OwnMembership:
     # The connections call these methods (`transport.PeerAdmission`).
 
     def rejection(self, claim: Claim) -> tuple[str, str] | None:
-        """Return (code, reason) if the peer must be rejected, because it was removed or its data directory was
-        replaced.
+        """Return (code, reason) if the peer must be rejected, or None if it may connect.
+
+        A peer is rejected if it was removed from the cluster, or if its data directory was replaced.
         """
         state = self._state()
         if claim.member in state.removed:
@@ -174,7 +177,10 @@ class OwnMembership:
         return None
 
     def session_of_copy(self, claim: Claim) -> int:
-        """Return the session that another process seems to have opened with a copy of the peer's data. 0: none."""
+        """Check whether another process seems to have opened a session with a copy of the peer's data directory.
+
+        Returns the number of that session, or 0 if there is none.
+        """
         row = self._state().members.get(claim.member)
         if row is None or not claim.session or row.info.incarnation != claim.incarnation:
             return 0
@@ -220,9 +226,9 @@ class OwnMembership:
         return {"type": "admitted", **answer, **ours}
 
     async def _remove_predecessor(self, member: str, address: str) -> None:
-        """Remove the old member that had the address of this new member. Raises ProposalError.
+        """Remove any old member at the address of the joining node `member`. Raises ProposalError if that fails.
 
-        The new member has checked that it can listen at the address, so the old one is gone.
+        The joining node has checked that it can listen on this address, so the old member no longer runs there.
         """
         for seat in self._driver.replica.configuration.seats:
             if seat.address == address and seat.id != member:
@@ -252,7 +258,8 @@ class OwnMembership:
 
     def _removed_text(self, member: str) -> str:
         """Return the message for a removed member: what happened, and how it can come back."""
-        # The id of a founder is its first address, which another member may have now. Other ids match no address.
+        # A founder's id is its original address, so `member` can match the address of a member that came later. The ids
+        # of members that joined are not addresses, so they never match.
         successor = next((seat for seat in self._driver.replica.configuration.seats if seat.address == member), None)
         if successor is None:
             return f"removed from this cluster; to come back as a new member, {self._rejoin_advice(member)}"
@@ -263,10 +270,13 @@ class OwnMembership:
         )
 
     def _rejoin_advice(self, reader: str = "") -> str:
-        """Return how a node can join again. The text must not say "this node", because other members log it, too.
+        """Return advice on how a node can join again.
+
+        The advice must not say "this node", because other members log it, too.
 
         Args:
-            reader: the address of the node that gets the advice. Empty: this node. A node cannot join via itself.
+            reader: the address of the node that gets the advice, or "" for this node. The advice suggests another
+                address for --join if there is one, because a node cannot join via itself.
         """
         own = self._identity.address
         others = [seat.address for seat in self._driver.replica.configuration.seats]

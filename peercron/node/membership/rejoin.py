@@ -57,7 +57,8 @@ def delete_log(dependencies: NodeDependencies) -> None:
 def record_end(data_dir: DataDir, reason: str) -> None:
     """Record in the data directory that the node's membership has ended.
 
-    If the record cannot be written, the next start tries the old membership again, and then records its end.
+    If the record cannot be written, this only logs a warning. At its next start, the node then tries to connect as the
+    old member, is rejected, and writes the record again.
     """
     try:
         data_dir.write_note(ENDED, reason)

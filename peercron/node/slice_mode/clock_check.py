@@ -1,6 +1,6 @@
 """Decides whether this node's wall clock is good enough to run slices, because no other node checks that.
 
-With three or more clocks, a clock is wrong if it is more than CLOCK_BOUND_MS off their median.
+With three or more clocks, a clock is wrong if it differs from their median by more than CLOCK_BOUND_MS.
 
 With two clocks, their difference does not show which one is wrong. So the node looks at what has happened since they
 last agreed:
@@ -9,12 +9,12 @@ last agreed:
 - The other clock jumped and this node's was not set: this node continues.
 - Both clocks jumped, or they drifted apart, or they never agreed: both nodes stop their slices.
 
-A node without a connected peer takes the last known difference between its clock and the others, and adds all
-corrections of its own clock since then. The node continues while the sum is at most CLOCK_BOUND_MS, because isolation
-alone must not stop its work.
+A node without a connected peer estimates how far its clock is from the others. The estimate is the last known
+difference plus all adjustments of its own clock since then. The node keeps running its slices while the estimate is at
+most CLOCK_BOUND_MS, because isolation alone must not stop its work.
 
 A clock is also wrong if it is more than CLOCK_BOUND_MS behind the newest log entry that this node has applied. For
-example, a machine with an empty clock battery starts in another year.
+example, a machine with a dead clock battery may boot with a date that is years in the past.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ class ClockCheck:
 
     def __init__(self, clocks: ClockOffsets) -> None:
         self._clocks = clocks
-        #: A check without a peer starts from these values: how far this node's clock was ahead of the others in ms, and
-        #: `ClockOffsets.set_ms` at the same time. They are from the last check with a peer. But if the clock of the
-        #: only peer had jumped by then, they are from the time when the two clocks last agreed.
+        #: The baseline for checks while no peer is connected: (how many ms this node's clock was ahead of the others,
+        #: `ClockOffsets.set_ms` at that moment). Both values are from the last check with a peer. Exception: if the
+        #: clock of the only peer had jumped, they are from the last moment when the two clocks agreed.
         self._last = (0, 0)
 
     def problem(self, now_ms: int, seen_ms: int) -> str:
-        """Return why this node's clock is not trusted, as a sentence. Empty: it is trusted.
+        """Return a sentence that says why this node's clock is not trusted, or "" if it is trusted.
 
         Args:
             now_ms: this node's wall clock.

@@ -3,8 +3,8 @@
 The node records that a slot has begun before it starts anything for the slot. So a restarted node does not start the
 slot again. If no end is recorded, the slot's attempt was lost with the previous process.
 
-The jobs are recorded too. A node that restarts without a quorum does not know how much of its log is committed, and
-continues with these jobs.
+The journal also records the jobs. A node that restarts without a quorum does not know how much of its log is committed,
+so it runs the jobs from the journal.
 
 A torn record at the end of the file was never completely written, so nothing was started for it. Unreadable records
 before the end, for example after damage to the disk, are skipped and logged. A slot whose records were lost in this way
@@ -47,8 +47,8 @@ KEPT_MAX: Final = 10_000
 #: The file is rewritten when it is larger than REWRITE_BYTES, and more than REWRITE_FACTOR times as large as needed.
 REWRITE_BYTES: Final = 256 << 10
 REWRITE_FACTOR: Final = 4
-#: Maximum number of records that wait to be added to the file while the disk cannot be written. If there are more, the
-#: whole file is written again later instead.
+#: Maximum number of records that are buffered while the disk cannot be written. If there are more, the buffer is
+#: dropped, and the next `flush` rewrites the whole file from memory.
 PENDING_MAX: Final = 2_000
 #: Maximum number of records in one frame of the file.
 FRAME_RECORDS_MAX: Final = 500
@@ -65,8 +65,8 @@ class SliceJournal:
         self._disk = disk
         #: Job uid -> the job as this node last knew it.
         self.plans: dict[str, SlicePlan] = {}
-        #: `set_plan` records a job with the index of the replicated state. This is the highest recorded index. -1: no
-        #: job was ever recorded.
+        #: The highest log index that `set_plan` has recorded with a job, or -1 if no job was ever recorded. It shows
+        #: whether the journal is newer than the replicated state.
         self.index = -1
         #: Job uid -> the latest slot that was begun, ended or reported.
         self._latest: dict[str, int] = {}
@@ -80,16 +80,17 @@ class SliceJournal:
         self._pending: list[Record] = []
         self._must_rewrite = False
         self._bytes = 0
-        #: Number of torn bytes at the end of the file, and of unreadable bytes before the end.
+        #: `cut_bytes`: length of the torn tail that was cut off the file. `bad_bytes`: number of unreadable bytes that
+        #: were skipped before the tail.
         self.cut_bytes, self.bad_bytes = self._recover()
-        # After a failed sync of the previous process, the end of the file may be in the page cache only, and no later
-        # sync writes it. So the first flush writes everything to a new file.
+        # If a sync failed in the previous process, the end of the file may exist only in the page cache, and later
+        # syncs would not write it to disk. So the first flush writes everything to a new file.
         self._must_rewrite = self._bytes > 0
 
     # Methods that read the journal in memory.
 
     def latest(self, uid: str) -> int:
-        """Return the latest slot of the job that was begun, ended or reported. -1: there is none."""
+        """Return the job's latest slot that was begun, ended or reported, or -1 if there is none."""
         return self._latest.get(uid, -1)
 
     def jobs(self) -> Iterator[str]:
@@ -97,7 +98,7 @@ class SliceJournal:
         return iter(tuple(self._entries))
 
     def to_report(self, uid: str, limit: int) -> tuple[SliceEntry, ...]:
-        """Return the job's oldest entries, up to `limit`, in order. Entries after a slot that still runs must wait."""
+        """Return up to `limit` of the job's entries, oldest first. Stops before the first slot that still runs."""
         first_begun = min(self._begun.get(uid, ()), default=None)
         slots = sorted(self._entries.get(uid, ()))
         ready = [slot for slot in slots if first_begun is None or slot < first_begun][:limit]
@@ -121,7 +122,7 @@ class SliceJournal:
     # Methods that record what happens.
 
     def set_plan(self, uid: str, index: int, plan: SlicePlan | None) -> None:
-        """Record the job's plan, as of log index `index`. `plan` None: this node no longer starts the job's slots."""
+        """Record the job's plan as of log index `index`. Pass None if this node no longer starts the job's slots."""
         if self.plans.get(uid) != plan:
             self._add(PlanRecord(uid, index, plan))
 
@@ -135,12 +136,12 @@ class SliceJournal:
         self._add(SlotEndRecord(uid, replace(entry, output_tail=tail)))
 
     def reported(self, uid: str, through_ms: int) -> None:
-        """Forget the entries up to this slot, because the cluster has decided about them."""
+        """Forget the job's entries up to slot `through_ms`, because the cluster has them or does not need them."""
         if any(slot <= through_ms for slot in self._entries.get(uid, ())) or through_ms > self.latest(uid):
             self._add(SlotsReportedRecord(uid, through_ms))
 
     def end_lost(self, reason: str) -> None:
-        """Record as lost all slots that have begun and not ended, because the node has restarted since."""
+        """Record all slots that have begun but not ended as lost. Called after a restart of the node."""
         for uid, slot_ms in self.begun():
             self.end(uid, SliceEntry(slot_ms, RunState.LOST, reason, started_ms=slot_ms))
 

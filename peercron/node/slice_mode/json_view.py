@@ -26,10 +26,10 @@ def job_view(
     Args:
         plan: the job and its slices.
         name: this node's name.
-        after_ms: the next slot is the first one after this time.
+        after_ms: the view's `next` is this node's first slot after this time.
         running: the slots whose attempts run now.
         unreported: results that the cluster does not have yet.
-        slots_max: how many slots of all nodes are examined to find the next slot of this node.
+        slots_max: the search for `next` examines at most this many slots, including those of other nodes.
     """
     try:
         upcoming = plan.own(name).next_after(after_ms, slots_max)[0]

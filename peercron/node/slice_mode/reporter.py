@@ -73,7 +73,7 @@ class SliceReporter:
     async def _report_job(self, uid: str) -> bool:
         """Report the job's oldest entries. Return False if they must be reported again."""
         entries = self._journal.to_report(uid, SLICE_ENTRIES_PER_RECORD_MAX)
-        if not entries:  # an earlier report has arrived after all, so the cluster has all entries
+        if not entries:  # an earlier report that seemed lost has arrived, so nothing is left to report
             return True
         through_ms = entries[-1].slot_ms
         try:

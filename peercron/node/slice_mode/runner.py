@@ -38,11 +38,11 @@ SLEEP_S_MAX: Final = 1.0
 SETTLE_S: Final = 2.0
 #: If this node cannot read the schedule of a job, it tries again after this time.
 RETRY_MS: Final = 60_000
-#: One search for this node's next slot examines this many slots of the job. If all of them belong to other nodes, the
-#: search continues when the last one is due. A node may own no slot at all, for example with the schedule `* * * * *`,
-#: three nodes and slices of 5 s.
+#: One search for this node's next slot examines at most this many slots of the job. If all of them belong to other
+#: nodes, the search continues when the last one is due. The limit is needed because a node may own no slot at all. For
+#: example, with the schedule `* * * * *`, three nodes and slices of 5 s, every slot falls to the same node.
 SLOTS_PER_SEARCH: Final = 10
-#: How long the runner goes through due jobs without a pause. In the pause, the event loop can do other work.
+#: Maximum time that the runner spends on due jobs before it lets the event loop do other work.
 DECIDE_S_MAX: Final = 0.02
 
 
@@ -56,9 +56,9 @@ class RunningSlot:
 
 
 class Searched(NamedTuple):
-    """A part of a job's schedule that need not be searched again: after `after_ms`, up to `through_ms`.
+    """The time range (`after_ms`, `through_ms`] of a job's schedule, which need not be searched again.
 
-    This node has no slots there, or has already started them or recorded why they did not start.
+    Either this node has no slots in the range, or it has already started each one or recorded why it did not.
     """
 
     own: NodeSlots
@@ -78,7 +78,7 @@ class SliceRunner:
         journal: what this node has already done, on disk.
         spec: returns what the supervisor needs to run an attempt.
         clock_problem: takes (wall clock, time of the newest log entry) in ms. Returns why this node's clock is not
-            trusted, or "".
+            trusted, or "" if it is trusted.
         submit: submits a command, see `Proposals.submit`.
         can_report: returns whether there is a leader and this node has an open session.
         supervisor: runs the attempts.
@@ -106,8 +106,8 @@ class SliceRunner:
         self._running: dict[tuple[str, int], RunningSlot] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._reporter = SliceReporter(name, journal, submit, can_report)
-        #: As of the last check of all jobs: whether the state was behind the journal, the state's generation, and this
-        #: node's name.
+        #: What `_check_all_jobs` saw at its last call: whether the state was older than the journal, the state's
+        #: generation, and this node's name. `after_turn` uses them to decide whether to call it again.
         self._was_behind, self._generation, self._old_name = False, -1, ""
         self._started_ms, self._settled_s = 0, float("inf")
         #: Why this node's clock was not trusted at the last check. Empty: it was trusted.
@@ -195,7 +195,7 @@ class SliceRunner:
     def clock_problem(self) -> str:
         """The clock problem that keeps this node from starting slots of jobs in mode slice.
 
-        Empty: its clock has no problem, or no job is in mode slice.
+        It is "" if the clock has no problem, or if no job is in mode slice.
         """
         return self._problem if self._journal.plans else ""
 
@@ -242,7 +242,7 @@ class SliceRunner:
                 self._supervisor.stop(run_id, token, f"job {live.key} was deleted, or the leader starts its slots now")
 
     def _schedule_next(self, uid: str, decided_ms: int = -1) -> None:
-        """Schedule the job's next slot on this node. The caller has already decided all slots up to `decided_ms`."""
+        """Schedule the job's next slot on this node. Skips slots up to `decided_ms`, which the caller has handled."""
         self._due.drop(uid)
         plan = self._journal.plans.get(uid)
         if plan is None:
@@ -366,7 +366,7 @@ class SliceRunner:
 def _unchanged_part(known: Searched, own: NodeSlots) -> Searched | None:
     """Return the part of an earlier search that is still valid for `own`.
 
-    None: no part is valid, because another field than `shares` has changed.
+    Returns None if a field other than `shares` has changed, because then the whole search is invalid.
     """
     if known.own._replace(shares=own.shares) != own:
         return None
