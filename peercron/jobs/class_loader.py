@@ -68,8 +68,9 @@ def load(target: str) -> type[Job]:
         TypeError: the class does not inherit from Job.
     """
     module, _, name = target.partition(":")
+    imported = import_user_module(module)
     try:
-        kind = attrgetter(name)(import_user_module(module))
+        kind = attrgetter(name)(imported)
     except AttributeError:
         raise JobClassNotFound(f"module {module} on this node has no class {name}") from None
     if not (isinstance(kind, type) and issubclass(kind, Job)):
