@@ -31,9 +31,7 @@ _RESULT_TEXTS = {"differs": "imported with differences", "cannot": "not imported
 
 #: `crontab check` prints this warning if any job lacks background = "keep". The conversion sets that key for commands
 #: such as nohup, but it does not recognize every command that starts a daemon.
-_BACKGROUND = (
-    'processes that a command leaves in the background are killed when its run ends, unless background = "keep"'
-)
+_BACKGROUND = 'processes that are still alive when their run ends are killed, unless background = "keep"'
 
 
 def _file_options(command: Command) -> Command:

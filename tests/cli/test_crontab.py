@@ -231,10 +231,7 @@ def test_check_says_which_lines_may_leave_processes_behind() -> None:
     first, second = shown.split("line 2")
     assert "    keeps    processes that the command leaves in the background\n" in first
     assert "keeps" not in second
-    assert (
-        'processes that a command leaves in the background are killed when its run ends, unless background = "keep"'
-        in second
-    )
+    assert 'processes that are still alive when their run ends are killed, unless background = "keep"' in second
 
 
 def test_an_import_during_an_upgrade_omits_settings_that_older_nodes_do_not_know(
