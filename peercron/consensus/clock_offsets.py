@@ -67,7 +67,7 @@ class ClockOffsets:
 
     _wall_ms: int = 0
     _read_s: float = 0.0
-    #: Sum of all steps by which this member's wall clock was set since the process started. Steps back are negative.
+    #: Sum of all jumps of this member's wall clock since the process started. A backward jump is negative.
     set_ms: int = 0
     #: Peer -> (its clock minus this member's in ms, when that was measured).
     _offsets: dict[str, tuple[float, float]] = field(default_factory=dict)

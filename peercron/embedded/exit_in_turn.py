@@ -16,8 +16,8 @@ from peercron.embedded import gunicorn_processes
 from peercron.embedded.address_claims import FileLock, Places
 from peercron.errors import PeercronError
 
-#: The longest time that an ending process waits for the nodes of other processes. Servers such as Gunicorn kill
-#: processes that take longer to end.
+#: Maximum time that an exiting process waits until enough voters run in other processes. It must be shorter than the
+#: shutdown timeout of servers such as Gunicorn, which then kill the process.
 WAIT_S: Final = 20.0
 POLL_S: Final = 0.2
 #: States of members that take part in the consensus.

@@ -1,4 +1,4 @@
-"""Texts that say why an attempt ended as it did. Only people read them: no code may compare them."""
+"""Texts that tell people why an attempt ended as it did."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ GUARDIAN_DIED: Final = "the guardian of the node died"
 LEASE_ENDED: Final = "the node's lease ended"
 NODE_STOPPED: Final = "the node was stopped"
 NODE_STOPPING: Final = "the node is stopping"
+#: Do not reword this text. The node looks for it in the reports of its guardian, which may be of a newer release.
 NO_LEASE: Final = "the node has no lease"
 
 

@@ -35,7 +35,7 @@ _CLASS_NAME = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*(\.[A-Za-z_
 _HEADER = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 #: The keys that define the task, and the field of JobTable for each.
 _TASK_KEYS = {"command": "command", "shell": "shell", "http": "http", "tcp": "tcp", "class": "class_"}
-#: Keys that only some kinds of tasks allow -> those kinds.
+#: Maps a key of jobs.toml to the kinds of tasks that allow it. Keys that every kind allows are not listed.
 KEYS_OF_TASKS = {
     "env": ("command", "shell", "class"),
     "cwd": ("command", "shell", "class"),

@@ -69,7 +69,10 @@ class _Selector(selectors.DefaultSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """An event loop that uses a manual clock. Sleeping takes real time only while a thread, program or server works."""
+    """An event loop whose manual clock jumps to the next timer instead of sleeping.
+
+    It waits in real time while a thread or a subprocess runs, and up to ANSWER_S for data on open connections.
+    """
 
     def __init__(self, clock: ManualClock) -> None:
         self._virtual_selector = _Selector(clock)

@@ -298,7 +298,7 @@ TEXTS: Final[dict[str, str]] = {
     "repeated_job": "jobs: two jobs must not have the same name",
     "invalid_job": "job {0}: {1}",
     "job_revision": "job {0} has revision {1}, not the expected one",
-    "too_many_jobs": "the cluster has {0} jobs, which is the limit",
+    "too_many_jobs": "the cluster would have more than {0} jobs, which is the limit",
     # Calendars, pools and tokens.
     "invalid_resource_name": "name: must be 1 to 128 letters, digits, '.', '_' or '-', and must not begin with '.' or '-'; not {0!r}",
     "calendar_rules": "days: must be 1 to {0} rules",
@@ -352,7 +352,7 @@ TEXTS: Final[dict[str, str]] = {
     "no_queue": "there is no queue {0}",
     "payload_too_large": "payload: must have at most {1} bytes, not {0}",
     "too_many_items": "the queues hold {0} items, which is the limit",
-    "too_many_item_bytes": "the items of all queues have {0} bytes, which is the limit",
+    "too_many_item_bytes": "the items of all queues would have more than {0} bytes, which is the limit",
     "item_key_length": "key: must have at most {0} bytes of UTF-8",
     "group_length": "group: must have at most {0} bytes of UTF-8",
     "priority_range": "priority: must be {1} to {2}, not {0}",

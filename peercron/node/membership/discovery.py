@@ -172,8 +172,8 @@ class _Inquiry:
                     log.info("founding", extra={"founders": ", ".join(founders)})
                     return replace(self._settings, peers=founders)
                 case Join(members):
-                    # Keep the DNS names too, because all of these members may be replaced before one of them has
-                    # answered.
+                    # Keep the DNS names as a fallback. If all these members are replaced before this node has joined,
+                    # DNS finds the new ones.
                     names = self._settings.peers
                     return replace(
                         self._settings, peers=(), join=tuple(dict.fromkeys((*members[:MEMBERS_MAX], *names)))
