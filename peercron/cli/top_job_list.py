@@ -16,7 +16,7 @@ Row = Mapping[str, Any]
 SIGNS: Final = {"succeeded": "✓", "failed": "✕", "timed_out": "T", "lost": "?", "missed": "M", "cancelled": "C"}
 BAD: Final = frozenset({"failed", "timed_out", "lost", "missed"})
 HELP: Final = "↑↓ select  enter explain  l log  r run  p pause  / search  tab overview  q quit"
-#: Bytes that a terminal sends for a special key -> name of the key.
+#: Names of the special keys, indexed by the bytes that a terminal sends for them.
 KEYS: Final = {
     b"\x1b[A": "up",
     b"\x1b[B": "down",

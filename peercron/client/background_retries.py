@@ -22,7 +22,7 @@ class UnfinishedRequests:
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[None]] = set()
-        #: Owner, such as a Lock -> the request that is sent for this owner when the client is closed.
+        #: The requests to send when the client is closed. The key is the owner of the request, such as a Lock.
         self._at_close: dict[object, SendRequest] = {}
 
     def add(self, send: SendRequest) -> None:
@@ -43,7 +43,7 @@ class UnfinishedRequests:
         request.add_done_callback(send_again)
 
     def at_close(self, owner: object, send: SendRequest) -> None:
-        """Send the request when the client is closed, unless `discard` is called for this owner before."""
+        """Register a request to send when the client is closed. `discard(owner)` withdraws it."""
         self._at_close[owner] = send
 
     def discard(self, owner: object) -> None:

@@ -94,8 +94,9 @@ class Connection:
     ) -> Answer:
         """Send a request and return the answer.
 
-        Two kinds of request would wait at a hung node until they time out: writes with `again=False`, and requests with
-        `answer_s`. If there are several addresses, the client first finds a responsive node and sends them there.
+        If there are several addresses, the client looks for a responsive node before it sends a write with
+        `again=False` or a request with `answer_s`. Otherwise such a request could wait at a hung node until it times
+        out.
 
         Args:
             method: HTTP method.
@@ -123,9 +124,10 @@ class Connection:
                 request, again = replace(request, headers=key | dict(request.headers)), True
         elif answer_s and len(addresses) > 1:
             addresses, _ = self._find_live_node(failover)
-        # Split the timeout among the nodes. A write that must not be sent twice gives all of it to the first node.
-        # If `retry` is set, the first node has just answered `_find_live_node` and is unlikely to hang, so it gets
-        # half. Otherwise all nodes get equal parts.
+        # Split the timeout among the nodes:
+        # - A write that must not be sent twice: the first node gets the whole timeout.
+        # - A write with `retry` headers: the first node gets half. It has just answered, so it is unlikely to hang.
+        # - Any other request: all nodes get equal parts.
         parts = (2 if retry else len(addresses)) if method in SAFE or again else 1
         unknown: OutcomeUnknown | None = None
         while True:
@@ -149,7 +151,7 @@ class Connection:
             self.pause(PAUSE_S)
 
     def _find_live_node(self, failover: Failover) -> tuple[tuple[str, ...], dict[str, str]]:
-        """Find a node that answers. Return the addresses, starting with that node, and the headers for a write retry.
+        """Find a node that answers. Return all addresses with that node first, and the headers for retrying a write.
 
         If the headers are empty, the caller must not retry a write that may have arrived: the cluster might carry it
         out twice. Raises Unreachable if no node answers.
@@ -269,8 +271,8 @@ class Connection:
             received = response.read() if foreign is None else b""
         except (OSError, http.client.HTTPException) as error:
             link.close()
-            # An incomplete upload has no effect. Passing "GET" reports it as Unreachable. With PUT, it would
-            # be reported as OutcomeUnknown.
+            # An incomplete upload has no effect, so the error must be Unreachable, not OutcomeUnknown.
+            # `no_response_error` returns Unreachable if it is given the method "GET".
             raise no_response_error(url.netloc, method if sent_whole else "GET", reason_of(error)) from None
         response.close()
         link.close()
@@ -329,7 +331,7 @@ def _pieces(link: http.client.HTTPConnection, response: http.client.HTTPResponse
     try:
         while piece := response.read1(_CHUNK_BYTES):
             yield piece
-        if response.length:  # bytes that are missing according to Content-Length, which `read1` does not check
+        if response.length:  # the body is shorter than its Content-Length; `read1` raises no error for that
             raise http.client.IncompleteRead(b"", response.length)
     except (OSError, http.client.HTTPException) as error:
         raise Unreachable(f"the response broke off: {reason_of(error)}") from None

@@ -41,9 +41,9 @@ class Client:
     items are lost, too.
 
     Args:
-        addresses: HTTP addresses of any nodes. Default: the first of these that exists: PEERCRON_ADDR; PEERCRON_URL,
-            which every run has; the cluster of this program's `peercron.Node`; a node on this machine.
-        token: access token. Default: PEERCRON_TOKEN, which every run has, or the content of PEERCRON_TOKEN_FILE.
+        addresses: HTTP addresses of any nodes. By default the client looks for them in this order: PEERCRON_ADDR,
+            PEERCRON_URL (set in every run), the cluster of this program's `peercron.Node`, a node on this machine.
+        token: access token. Default: PEERCRON_TOKEN (set in every run), or else the content of PEERCRON_TOKEN_FILE.
         label: name of this program in lists of locks, like host/process. A label without a slash is expanded to
             host/LABEL-pid. Default: host/pid.
         timeout: time limit for a request with all its attempts.

@@ -35,8 +35,8 @@ from peercron.requests_over_websocket import PATH as FRAMES_PATH
 
 #: Timeout for connecting to a node.
 CONNECT_S: Final = 2.0
-#: If this many separate HTTP requests are under way, a write waits for the frame connection, a WebSocket that many
-#: writes share. Otherwise a burst of writes would open so many HTTP connections that the writes could time out.
+#: Once this many separate HTTP requests are under way, further writes wait for the frame connection (a shared
+#: WebSocket). Otherwise a burst of writes would open so many HTTP connections that the writes could time out.
 SEPARATE_REQUESTS_MAX: Final = 32
 #: Time between two pings on a frame connection. If no answer comes in half of this time, the connection is closed.
 HEARTBEAT_S: Final = 10.0
@@ -292,8 +292,8 @@ class AsyncConnection:
         """Return the maximum number of equal parts into which the remaining timeout is split, one for each node."""
         if method in SAFE or self._level == 0:
             return len(self.addresses)
-        # A write goes first to a node that has just answered, so this node gets half of the timeout. If the cluster
-        # ignores idempotency keys, the write must not be sent to a second node, so the first node gets all of it.
+        # The first node gets half of a write's timeout, because it has just answered and is unlikely to hang. It gets
+        # the whole timeout if the cluster ignores idempotency keys: the write must then not go to a second node.
         return 2 if self._level >= IDEMPOTENCY_LEVEL else 1
 
     async def _honours_keys(self) -> bool:
@@ -332,7 +332,7 @@ class AsyncConnection:
 
 
 def _url(address: str, path: str) -> URL:
-    """Return the URL for an already encoded path, without normalizing it. That would drop a state key `.` or `..`."""
+    """Return the URL for an already encoded path. Normalizing is off, as it would drop a state key `.` or `..`."""
     base = URL(address)
     return base.with_path(base.raw_path.rstrip("/") + path, encoded=True)
 

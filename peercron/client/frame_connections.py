@@ -35,11 +35,11 @@ _PATHS: Final = (_KEYS, "/v1/locks/", "/v1/queues/", "/v1/clients")
 BODY_BYTES_MAX: Final = 64 * 1024
 #: Maximum number of requests in one message.
 REQUESTS_MAX: Final = 512
-#: Maximum size of the bodies in one message. The rest of the message is room for paths and headers.
+#: Maximum total size of the request bodies in one message. It leaves room in the message for paths and headers.
 MESSAGE_BODIES_MAX: Final = MESSAGE_BYTES_MAX // 4
 #: Maximum number of unanswered requests on one connection. Further ones are sent as separate HTTP requests, so that the
-#: release of a lock never queues behind requests that wait for this lock. This is only half of the node's limit,
-#: PENDING_MAX, because the node also counts requests that the client has abandoned.
+#: release of a lock never queues behind requests that wait for this lock. The client uses only half of the node's
+#: limit, PENDING_MAX, because the node also counts requests that the client has abandoned.
 WAITING_MAX: Final = PENDING_MAX // 2
 #: How long opening a connection may take.
 OPEN_S: Final = 2.0

@@ -170,7 +170,7 @@ class StepView(TypedDict):
 
 
 class FlowView(TypedDict):
-    """A flow: a run, and the runs of all jobs that come `after` its job."""
+    """A flow: a run of one job, and the runs of its downstream jobs, which follow it through their key `after`."""
 
     id: str
     job: str

@@ -151,8 +151,8 @@ class Lock:
     async def _ask(self, until_s: float | None) -> int:
         """Request the lock. If its TTL has already run out when the answer arrives, request the lock a second time.
 
-        By then, another client may hold the lock. The second request renews the lock if this client still holds it, and
-        otherwise waits in the lock's queue again.
+        After the TTL, another client may have taken the lock. The second request renews the lock if this client still
+        holds it, and otherwise waits in the lock's queue again.
         """
         for _ in range(2):
             answer, sent_s = await self._request_grant(until_s)

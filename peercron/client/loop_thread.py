@@ -119,7 +119,7 @@ async def _note_task(work: Coroutine[object, object, T], tasks: list[asyncio.Tas
 
 
 def _cancel_or_undo(work: Work, tasks: list[asyncio.Task[object]], undo: Callable[[], Work]) -> None:
-    """Cancel `work`. If `work` has already finished, run `undo`."""
+    """Cancel `work`. If `work` has already succeeded, run `undo`."""
 
     def undo_if_finished(task: asyncio.Task[object]) -> None:
         if not task.cancelled() and task.exception() is None:
@@ -143,7 +143,7 @@ class BlockingWrapper(Generic[Inner]):
         self._loop_thread, self._inner = loop_thread, inner
 
 
-#: Arguments for `__aexit__` of a block that was interrupted before it was entered.
+#: Arguments for `__aexit__` if the thread is interrupted after `__aenter__` has succeeded, but before the block starts.
 INTERRUPTED: Final = (KeyboardInterrupt, KeyboardInterrupt(), None)
 
 
@@ -161,7 +161,7 @@ class BlockingContext(BlockingWrapper[Inner]):
         self._loop_thread.leave(self._inner.__aexit__(kind, error, trace))  # type: ignore[attr-defined]
 
 
-#: An empty method. One of the decorators below replaces it.
+#: Type of the empty methods that the decorators `blocking`, `wrapping` and `iterating` replace.
 Placeholder = Callable[..., None]
 
 

@@ -85,9 +85,9 @@ class Queue:
     ) -> Delivery:
         """Receive up to `most` items. The delivery is empty if none became available within `wait`.
 
-        Other clients can receive the items again after the visibility timeout, unless they were acknowledged or
-        extended. Without `visibility` the queue's own timeout applies, and the items also return to the queue when this
-        client is closed or its session is lost.
+        Acknowledge the items within the visibility timeout, or extend the timeout. Otherwise other clients can receive
+        them. Without `visibility`, the queue's own timeout applies. In that case the items also return to the queue
+        when this client is closed or its session is lost.
         """
         clock = LeaseClock()
         until_s = clock.monotonic() + (0.0 if wait is None else seconds(wait))
@@ -230,7 +230,7 @@ class Item:
 
     @property
     def token(self) -> int:
-        """Fencing token. Pass it with every write to a database, so that the database can refuse earlier workers."""
+        """Fencing token. Pass it with every database write, so that the database can refuse older tokens."""
         return self._delivery.token or 0
 
     def payload_as(self, kind: type[T]) -> T:

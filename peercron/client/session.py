@@ -23,7 +23,7 @@ CLOSED: Final = "the client was closed"
 
 
 class RecentlyLost:
-    """Owners that have just lost or released a lock that the cluster may still count as held.
+    """Tracks the owners that have just lost or released a lock. The cluster may still count such a lock as held.
 
     If such an owner asks for the lock again, it seems to wait for itself, and the cluster reports a deadlock.
     """
@@ -42,7 +42,7 @@ class RecentlyLost:
         self._until_s[owner] = max(self._until_s.get(owner, 0.0), now_s + TTLS_MAX * ttl_s + DELAY_S)
 
     def has(self, owner: str) -> bool:
-        """Return True if the cluster may still count a lost or released lock of this owner as held."""
+        """Return True if this owner has lost or released a lock, and the cluster may not have freed it yet."""
         return self.releasing[owner] > 0 or self._until_s.get(owner, 0.0) > self._clock.monotonic()
 
 

@@ -181,7 +181,7 @@ class SyncItem(BlockingContext[Item]):
         self.key: str = item.key
         self.group: str = item.group
         self.attempts: int = item.attempts
-        #: Fencing token. Pass it with every write to a database, so that the database can refuse earlier workers.
+        #: Fencing token. Pass it with every database write, so that the database can refuse older tokens.
         self.token: int = item.token
 
     def payload_as(self, kind: type[T]) -> T:

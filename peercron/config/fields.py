@@ -56,7 +56,7 @@ FIELDS = (
     Field(
         "self", "HOST:PORT",
         "Address at which the other nodes reach this one. Default: the address in --peers that belongs to this host. "
-        "With --join: the address from which this host reaches the members.",
+        "With --join, the default is the address from which this host reaches the members.",
     ),
     Field("name", "NAME", "Name of this node. Default: the host of --self, or HOST-PORT if nodes share a host."),
     Field("http", "HOST:PORT", "Address for HTTP. Default: the host of --self, with its port + 1000."),
@@ -108,7 +108,7 @@ FIELDS = (
     ),
     Field(
         "first_token", "FILE",
-        "Start a new cluster with an access token. Each of its first nodes writes the token to this file.",
+        "Start a new cluster with an access token. Each node that starts the cluster writes the token to this file.",
         Kind.PATH, None,
     ),
     Field(
@@ -179,7 +179,7 @@ FIELDS = (
         "Request this URL each minute while the cluster has a leader, so that an outside service notices when the "
         "requests stop. Set it on all nodes.",
     ),
-    Field("mail_from", "ADDRESS", "Sender of mail. Default: peercron@ and the name of this host."),
+    Field("mail_from", "ADDRESS", "Sender of mail. Default: peercron@<hostname>."),
     Field(
         "cluster", "NAME", "Name of the cluster. Nodes with another cluster name are rejected. Default: peercron.",
         default="peercron",

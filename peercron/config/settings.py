@@ -38,9 +38,10 @@ KEEP_HISTORY_MS = 90 * 86_400_000
 KEEP_HISTORY_MS_MIN = 3_600_000
 HISTORY_BYTES_MAX = 1 << 30
 HISTORY_BYTES_MAX_MIN = 16 << 20
-#: Default and smallest value of --output-max, and smallest value of --keep-output.
+#: Default and smallest value of --output-max.
 OUTPUT_BYTES_MAX = 256 << 20
 OUTPUT_BYTES_MAX_MIN = 16 << 20
+#: Smallest value of --keep-output.
 KEEP_OUTPUT_MS_MIN = 3_600_000
 #: A shorter secret causes a warning, because an attacker who has recorded one handshake can guess it offline.
 SECRET_BYTES_ADVISED = 16
@@ -57,7 +58,7 @@ class SettingsWarning:
         return self.text
 
 
-#: Code of the warning that other machines can reach HTTP. The warning matters only while there is no access token.
+#: Warning code: other machines can reach this node's HTTP port. This matters only while there is no access token.
 OPEN_HTTP = "open_http"
 
 
@@ -74,13 +75,12 @@ class Settings:
     #: The address at which the HTTP server listens.
     http: str
     data_dir: Path
-    #: Members that a new node asks for admission.
+    #: Addresses of members of a running cluster. A new node sends its request to join to these members.
     join: tuple[str, ...] = ()
     #: "voter", "witness" or "learner". If this is empty, an existing member keeps its role, and a new node gets the
     #: role in its invitation, or else becomes a voter.
     role: str = ""
-    #: Number of nodes that start a new cluster together and find each other by the DNS names in `peers`. If this is 0,
-    #: `peers` lists each of these nodes instead.
+    #: Number of founders, if they find each other through the DNS names in `peers`. 0: `peers` lists every founder.
     expect: int = 0
     #: Join as a new member if the cluster has removed this node, or if the data of this node is lost.
     rejoin: bool = False
@@ -105,7 +105,7 @@ class Settings:
     archive: Path | None = None
     #: Mail server for alerts and job output. Empty: the sendmail program of this host.
     smtp: str = ""
-    #: Sender of mail. Empty: peercron@ and the name of this host.
+    #: Sender of mail. Empty: peercron@<hostname>.
     mail_from: str = ""
     #: URL that the leader requests each minute. The URL may contain a secret. Empty: none.
     beat: str = field(default="", repr=False)
@@ -115,7 +115,7 @@ class Settings:
     #: Patterns for the names of the environment variables that the node passes to the modules in `imports`.
     import_env: tuple[str, ...] = ()
     seed: Path | None = None
-    #: The cluster secret, or None if none was given. With None, every address is loopback, or `insecure` is set.
+    #: The cluster secret, or None if none was given. None requires `insecure`, unless every address is loopback.
     secret: bytes | None = field(default=None, repr=False)
     #: File to which each founder writes the first access token of a new cluster. None: the cluster begins without one.
     first_token: Path | None = None
@@ -129,7 +129,8 @@ class Settings:
     log_level: str = "info"
     #: Nodes with another cluster name are rejected even if they have the same secret.
     cluster: str = "peercron"
-    #: Warnings that the node logs when it starts. It skips the one with the code OPEN_HTTP, which is checked later.
+    #: Warnings that the node logs when it starts. OPEN_HTTP is an exception: the node warns about that later, and only
+    #: if the cluster has no access token.
     warnings: tuple[SettingsWarning, ...] = ()
     #: Key of node.toml -> where its value comes from, for `peercron config`.
     origins: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
@@ -169,7 +170,7 @@ def load(
         environ: the environment.
         local: returns whether a host is this machine.
         towards: returns the address of this machine from which it reaches a peer, or "" if that is unknown.
-        own: returns which address of a DNS name belongs to this machine, or "" if that is unknown.
+        own: takes a DNS name that resolves to the nodes, and returns this machine's address, or "" if that is unknown.
 
     Raises:
         ConfigError: a setting is invalid or missing. The error lists all problems.
@@ -290,7 +291,7 @@ class _SettingsReader:
             elif address:
                 addresses.append(address)
         if len(addresses) > MEMBERS_MAX:
-            self.wrong(key, f"at most {MEMBERS_MAX} nodes, not {len(addresses)}")
+            self.wrong(key, f"must list at most {MEMBERS_MAX} nodes, not {len(addresses)}")
         return tuple(addresses)
 
     def dialable(self, key: str, text: str) -> str:

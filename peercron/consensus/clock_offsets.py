@@ -21,8 +21,9 @@ from peercron.core.limits import CLOCK_BOUND_MS
 FRESH_S: Final = 5.0
 #: If this member's wall clock moves by more than this against the monotonic clock, somebody has set it.
 STEP_MS: Final = 100
-#: A clock has jumped if it was set forward or back by at least this much. For a peer's clock, the change between two
-#: measurements counts. For this member's clock, the sum of all changes since the two clocks last agreed counts.
+#: A clock has jumped if it was set forward or back by at least this much. For a peer's clock, the limit applies to the
+#: change between two measurements. For this member's clock, it applies to the sum of all changes since the two clocks
+#: last agreed.
 JUMP_MS: Final = CLOCK_BOUND_MS // 2
 #: Maximum number of peers whose `ClockHistory` is kept. If there are more, the least recently updated one is dropped.
 HISTORIES_MAX: Final = 64
@@ -49,13 +50,13 @@ class ClockHistory:
     The history is used only while this member has exactly one peer.
     """
 
-    #: This member's clock minus the peer's, minus `ClockOffsets.set_ms`, in ms. Setting this member's clock does not
-    #: change this value. So a large change means that the peer's clock was set.
+    #: This member's clock minus the peer's, in ms. The jumps of this member's clock (`ClockOffsets.set_ms`) are
+    #: subtracted, so they do not change this value. A large change therefore means that the peer's clock was set.
     apart_unset_ms: float
     #: When `apart_unset_ms` was measured, in monotonic seconds.
     seen_s: float
-    #: (this member's clock minus the peer's in ms, `ClockOffsets.set_ms`) at the last time when the two clocks agreed,
-    #: or None if they have never agreed. The clocks agree if they differ by at most CLOCK_BOUND_MS.
+    #: Two values from the last time that the clocks agreed: this member's clock minus the peer's in ms, and
+    #: `ClockOffsets.set_ms`. None: they have never agreed. The clocks agree if they differ by at most CLOCK_BOUND_MS.
     agreed: tuple[int, int] | None = None
     #: True: the peer's clock has jumped since the two clocks last agreed.
     jumped: bool = False
@@ -69,13 +70,13 @@ class ClockOffsets:
     _read_s: float = 0.0
     #: Sum of all jumps of this member's wall clock since the process started. A backward jump is negative.
     set_ms: int = 0
-    #: Peer -> (its clock minus this member's in ms, when that was measured).
+    #: Peer -> (offset in ms, time of the measurement). The offset is the peer's clock minus this member's.
     _offsets: dict[str, tuple[float, float]] = field(default_factory=dict)
     _histories: dict[str, ClockHistory] = field(default_factory=dict)
     #: Cached result of `deviation_ms`. None: it must be computed again, because an offset has changed.
     _deviation_ms: int | None = None
-    #: (result of `_correction_ms`, `set_ms`, monotonic seconds) at the time when this member lost the connection to its
-    #: last peer. `_correction_alone_ms` uses these values.
+    #: Saved for `_correction_alone_ms` when this member loses the connection to its last peer. Holds the result of
+    #: `_correction_ms`, the value of `set_ms`, and the time in monotonic seconds.
     _last_correction: tuple[int, int, float] = (0, 0, float("-inf"))
 
     def read(self, wall_ms: int, now_s: float) -> None:
@@ -92,7 +93,7 @@ class ClockOffsets:
         return self._wall_ms + round((now_s - self._read_s) * 1000)
 
     def observe(self, peer: str, wall_ms: int, now_s: float) -> None:
-        """Measure the offset of a peer's clock by the wall clock in its message."""
+        """Measure the offset of a peer's clock. `wall_ms` is the time that the peer has put into its message."""
         offset_ms = wall_ms - self.wall_ms(now_s)
         known = self._offsets.get(peer)
         if known is None or offset_ms >= known[0] or now_s - known[1] > FRESH_S:
