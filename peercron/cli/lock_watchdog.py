@@ -1,4 +1,4 @@
-"""Ends the command that `peercron lock acquire` started, if `peercron lock acquire` itself was killed or hangs.
+"""A watchdog for `peercron lock acquire`. If that process is killed or hangs, the watchdog ends the user's command.
 
 This module is started as a script and imports nothing of peercron, so that it starts within milliseconds.
 `peercron lock acquire` writes these lines to the watchdog's standard input:
@@ -6,7 +6,7 @@ This module is started as a script and imports nothing of peercron, so that it s
     command PID     the command has started
     deadline S      the command must be dead S seconds after the host booted (CLOCK_BOOTTIME)
     until S         like `deadline`, but on CLOCK_MONOTONIC, which stops while the host is suspended. Only release 0.2.0
-                    sends this. Its `lock acquire` may still be running after an upgrade, and then starts this watchdog
+                    sends this: a `lock acquire` that began before an upgrade can start the upgraded watchdog
     ending          the command has been sent SIGTERM
 
 When `peercron lock acquire` ends normally, it kills the watchdog first. So if the watchdog reads the end of the input,
@@ -26,7 +26,8 @@ import time
 
 #: After `peercron lock acquire` has died, the watchdog checks at this interval whether the user's command still runs.
 POLL_S = 0.05
-#: Longest sleep. A sleep does not count the time in which the host is suspended, so a long one could miss the deadline.
+#: The watchdog sleeps at most this long at a time. A sleep's timer stops while the host is suspended, so a long sleep
+#: could end after the deadline.
 WAIT_S_MAX = 1.0
 
 
@@ -39,7 +40,7 @@ class Watchdog:
     """Sends SIGTERM and SIGKILL to the user's command when they are due.
 
     Args:
-        grace_s: time that the command has to end after SIGTERM. It has less if its deadline is sooner.
+        grace_s: time between SIGTERM and SIGKILL. SIGKILL comes earlier if the command's deadline requires it.
         group: whether to signal the command's whole process group.
     """
 

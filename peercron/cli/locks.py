@@ -99,7 +99,7 @@ def _owner(row: Row) -> str:
 def release(name: str, token: int) -> None:
     """Release the lock that was granted with TOKEN. The next owner in the lock's queue gets it at once.
 
-    A command that `lock acquire` runs under TOKEN gets SIGTERM at the next renewal, within a third of the TTL.
+    If `lock acquire` holds the lock, its command gets SIGTERM at the next renewal, within a third of the TTL.
 
     Exit code 6: the lock is no longer held under TOKEN. Nothing was changed.
     """

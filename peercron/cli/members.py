@@ -131,7 +131,7 @@ def transfer(name: str | None) -> None:
 @named("name")
 @common()
 def drain(name: str) -> None:
-    """Start no new runs on a member. Its active runs continue. `undrain` ends this."""
+    """Start no new runs on a member. Its active runs continue. `undrain` allows new runs again."""
     _change(options_of(), name, "drain", "is drained and gets no new runs")
 
 

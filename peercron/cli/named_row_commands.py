@@ -14,7 +14,10 @@ from peercron.cli.route_paths import resource_path
 
 
 def table_group(word: str, help_text: str, columns: Sequence[Column]) -> click.Group:
-    """Return a command group with `list` and `rm`. The caller adds `set`. `word`: what a row is called, like "pool"."""
+    """Return a command group with `list` and `rm`. The caller adds `set`.
+
+    `word` names the kind of row, like "pool". It is also the name of the group.
+    """
     group = click.Group(word, help=help_text)
     name = Column(word.upper(), lambda row: str(row["name"]))
 
@@ -37,7 +40,7 @@ def table_group(word: str, help_text: str, columns: Sequence[Column]) -> click.G
 
 
 def put_row(word: str, name: str, body: dict[str, Any], summary: Callable[[Row], str]) -> None:
-    """Create or replace a row, such as a pool, and print its summary. `word`: what a row is called, like "pool"."""
+    """Create or replace a row, and print its summary. `word` names the kind of row, like "pool"."""
     options = options_of()
     row = options.connection().request("PUT", resource_path(f"{word}s", name), body).json
     print_record(options, row, [(word, f"{row['name']}: {summary(row)}")])

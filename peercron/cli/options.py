@@ -16,7 +16,7 @@ from peercron.text_decoding import TextError, decode_text
 if TYPE_CHECKING:
     from peercron.client import Connection
 
-#: The longest duration that an option accepts. Sockets do not accept timeouts of 300 years or more.
+#: The longest duration that an option accepts. A limit is needed because sockets reject timeouts of 300 years or more.
 DURATION_S_MAX = 366 * 86_400.0
 FORMATS = ("table", "wide", "json", "jsonl", "yaml", "name")
 
@@ -25,12 +25,12 @@ Command = TypeVar("Command", bound=Callable[..., Any])
 
 @dataclass(slots=True)
 class Options:
-    """The global options of one call, from flags before and after the command's name and from the environment."""
+    """The global options. They come from the environment, and from flags before or after the command's name."""
 
     #: The addresses from --addr. If there are none, the node on this host is used.
     given_addresses: tuple[str, ...] = ()
     token_file: str | None = None
-    #: A token that the command created itself. If set, it is used instead of the user's token.
+    #: If set, this replaces the user's token. `peercron token` puts a new token or a root credential here.
     token: str = field(default="", repr=False)
     cacert: str | None = None
     output: str = "table"

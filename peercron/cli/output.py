@@ -145,7 +145,7 @@ def print_record(options: Options, row: Row, lines: Sequence[tuple[str, str]], n
 
 
 def print_table(titles: Sequence[str], rows: Sequence[Sequence[str]], options: Options, whole: str = "") -> None:
-    """Print aligned columns, with colors if they are enabled. The cells of the column `whole` are never cut."""
+    """Print aligned columns, with colors if they are enabled. `whole` is the title of a column that is never cut."""
     TablePrinter(titles, options, whole).print(rows)
 
 

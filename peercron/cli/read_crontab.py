@@ -46,7 +46,7 @@ class CrontabFile:
         if not self.kind.system:
             yield "user", self.source.user or "not known; name it with --user"
         yield "time zone", f"{self.timezone}: {self.timezone_reason}"
-        yield "owner", f"{self.source.owner}: host{', user' * bool(self.source.user)} and file"
+        yield "owner", f"{self.source.owner}: derived from host{', user' * bool(self.source.user)} and file"
 
 
 def read_crontab(file: str, about: dict[str, Any]) -> CrontabFile:

@@ -36,8 +36,8 @@ def recover(*, force_new_cluster: bool, data_dir: Path, confirm: str | None) -> 
     The new cluster lacks the changes that this node had not received yet. So use this only if the other members cannot
     come back. Without --force-new-cluster the command only shows what is in the data directory.
     """
-    # Other commands must never load the consensus code, so the import contracts in pyproject.toml forbid a normal
-    # import statement here.
+    # Other commands must never load the consensus code, so the import contracts in pyproject.toml forbid an `import`
+    # statement here. That is why this command uses `import_module`.
     survivor = import_module("peercron.daemon.recovery").SurvivingMember(data_dir)
     try:
         found = survivor.findings

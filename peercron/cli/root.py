@@ -44,7 +44,7 @@ COMMANDS = {
     "pause": LazyCommand("peercron.cli.cluster_pause:pause", "Pause the schedules of all jobs."),
     "resume": LazyCommand("peercron.cli.cluster_pause:resume", "End `peercron pause`."),
     "calendar": LazyCommand("peercron.cli.calendars:calendar", "Manage the days on which jobs run or do not run."),
-    "pool": LazyCommand("peercron.cli.pools:pool", "Limit the concurrent runs of several jobs together."),
+    "pool": LazyCommand("peercron.cli.pools:pool", "Let several jobs share one limit on concurrent runs."),
     "crontab": LazyCommand("peercron.cli.crontab:crontab", "Check crontab files, and import them as jobs."),
     "apply": LazyCommand("peercron.cli.jobs.jobs_toml:apply", "Short for `job apply`."),
     "plan": LazyCommand("peercron.cli.jobs.jobs_toml:plan", "Short for `job plan`."),
@@ -68,7 +68,10 @@ class RootGroup(LazyGroup):
     """Accepts `peercron --peers …` for `peercron node --peers …`, and turns errors into messages and exit codes."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Insert `node` after the root command's own options if another option follows them."""
+        """Turn `peercron --peers …` into `peercron node --peers …`, and parse the arguments.
+
+        `node` is inserted before the first option that the root command does not know, unless a command comes first.
+        """
         place = self._end_of_own_options(ctx, args)
         if place < len(args) and args[place].startswith("-") and args[place] != "--":
             args = [*args[:place], "node", *args[place:]]
@@ -124,7 +127,10 @@ class RootGroup(LazyGroup):
 
 
 def _accept_all_characters() -> None:
-    """Make stdout escape the characters that it cannot encode. Otherwise most commands would fail to print."""
+    """Make stdout escape the characters that it cannot encode.
+
+    Most commands print non-ASCII characters such as "–", and would otherwise fail if stdout is not UTF-8.
+    """
     if isinstance(sys.stdout, TextIOWrapper) and sys.stdout.encoding.lower() != "utf-8":
         sys.stdout.reconfigure(errors="backslashreplace")
 

@@ -56,8 +56,8 @@ def node(**flags: Any) -> int:
     end_with_parent(os.environ)
     # A closed terminal must not end a node, not even one that is still starting.
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
-    # Other commands must never load the node's modules. So the import contract `cli` in pyproject.toml forbids import
-    # statements for them here.
+    # Other commands must never load the node's modules. So the import contract `cli` in pyproject.toml forbids an
+    # `import` statement here, and this command uses `import_module` instead.
     settings = import_module("peercron.config.settings").load(flags, os.environ)
     if settings.seed is not None:
         import_module("peercron.http.routes.jobs_toml").seed_command(settings.seed)

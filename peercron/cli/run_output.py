@@ -80,7 +80,10 @@ def _print_attempt(options: Options, run_id: str, number: int) -> None:
 
 
 def print_output(options: Options, run_id: str, *, follow: bool = False, attempt: int | None = None) -> None:
-    """Print the output of a run to stdout, byte for byte. If a run without output has failed, print why to stderr."""
+    """Print the output of a run to stdout, byte for byte.
+
+    If the run has failed and has no output, print the reason for the failure to stderr.
+    """
     params: dict[str, object] = {"follow": 1} if follow else {}
     params |= {"attempt": attempt} if attempt else {}
     empty = attempt is None

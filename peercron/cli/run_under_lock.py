@@ -30,8 +30,7 @@ from peercron.exec_errors import explain_exec_error
 #: After SIGTERM, the command gets GRACE_SHARE of the lock's TTL to exit, but at most GRACE_S_MAX seconds.
 GRACE_S_MAX = 5.0
 GRACE_SHARE = 0.2
-#: Safety margin, as a share of the TTL, because our clock and the leader's may differ. The command must be dead this
-#: long before the lock expires.
+#: The command must be dead SAFETY_SHARE * TTL before the lock expires, because our clock and the leader's may differ.
 SAFETY_SHARE = 0.05
 #: Maximum time for which one request waits at a node. A longer --wait takes several requests.
 WAIT_S_MAX = 600.0
@@ -104,7 +103,8 @@ class HeldLock:
     def _may_ask_again(self, error: PeercronError, deadline_s: float) -> bool:
         """Return whether to repeat the request after this error.
 
-        After WAIT_S_MAX, a node answers "locked" even if --wait is longer. The request is then sent again.
+        One request waits for at most WAIT_S_MAX, so a node can answer "locked" before --wait has expired. In that case
+        the request is repeated.
         """
         left_s = deadline_s - self._clock.monotonic()
         if isinstance(error, Refused):
@@ -230,7 +230,7 @@ def _renew_until_ended(lock: HeldLock, child: subprocess.Popen[bytes], watchdog:
             pause_s = lock.ttl_s / 3 if lock.expires_at_s > before_s else PAUSE_S
         else:
             # Either the command exited by itself, or the watchdog ended it while this process was suspended. The
-            # watchdog acts when SIGTERM is half a grace period overdue. From then on, the lock counts as lost.
+            # watchdog sends SIGTERM half a grace period after `left_s` reaches 0. From then on the lock counts as lost.
             return lock.left_s > -lock.grace_s / 2
 
 

@@ -49,7 +49,7 @@ def run() -> None:
     help="Only runs in these states, like failed,lost. The states skipped and missed show slots that got no run.",
 )
 @since_option(
-    help="List the active runs, the runs that have ended since this time, and the slots that got no run. A duration "
+    help="List the runs that are active or have ended since this time, and the slots that got no run. Give a duration "
     "like 8h, a time like 18:00, or a date."
 )
 @click.option(
@@ -64,8 +64,9 @@ def run() -> None:
 def list_runs(job_name: str | None, state: str | None, since: str | None, count: int) -> None:
     """List the runs of all jobs, newest first.
 
-    Without --since these are the runs that the cluster keeps in full: the last 20 of each job. But with
-    --state=skipped, --state=missed or several states, the list has the runs and slots of the last 24 hours.
+    By default the list has the last 20 runs of each job, for which the cluster keeps all details. With --since,
+    --state=skipped, --state=missed or several states, the runs and slots come from the history instead. That list
+    covers the last 24 hours unless --since is given.
     """
     options = options_of()
     filters = {key: value for key, value in (("job", job_name), ("state", state), ("since", since)) if value}

@@ -49,7 +49,7 @@ def token() -> None:
 
 @token.command(
     epilog=f"""\b
-Scopes (data, run and jobs include read; jobs includes run):
+Scopes (every scope includes `read`, and `jobs` also includes `run`):
 {_SCOPES}
 
 \b
@@ -87,8 +87,8 @@ def create(
     connection = options.connection()
     is_first = not connection.request("GET", "/v1/tokens").json["tokens"]
     if is_first and secret_file is None:
-        # The user did not give the cluster's secret. So the request that creates the first token must be sent with
-        # this token itself, which proves that the caller has it.
+        # Without --secret-file, the request that creates the first token must authenticate with that new token. This
+        # proves to the cluster that the caller has the token.
         connection = replace(options, token=secret).connection()
     body = {"name": name, "scopes": list(scopes), "expires": expires, "digest": digest_of(secret).hex()}
     advice = f"choose another name, or revoke the old token: peercron token revoke {name}"

@@ -35,9 +35,9 @@ JOBS_SHARE = 0.1
 LOG_LINES = 2_000
 #: Maximum wait for an answer from one node. It is short: if a node hangs, the next one is asked soon.
 ASK_S = 2.0
-#: Rows of each table that are requested for the live screen. A small screen shows fewer.
+#: The live screen requests this many rows for each table. A small terminal shows fewer.
 ROWS = 20
-#: Rows of each table with --once.
+#: With --once, each table has at most this many rows.
 ROWS_ONCE = 10
 #: How long the live screen waits for a key press before it looks for new data.
 KEY_S = 0.1
@@ -51,7 +51,7 @@ WIDTH = 120
 
 @click.command()
 @click.option(
-    "--once", is_flag=True, help="Print one screen and exit.  [default: if stdout is not a terminal, or colors are off]"
+    "--once", is_flag=True, help="Print one screen and exit. Implied if stdout is not a terminal or colors are off."
 )
 @duration("--every", default="1s", help="How often the screen is updated.  [default: 1s]")
 @common()
@@ -144,7 +144,7 @@ class _Poller(Thread):
     def __init__(self, source: OverviewSource, every_s: float) -> None:
         super().__init__(name="top", daemon=True)
         self._source, self._every_s, self._clock = source, every_s, SystemClock()
-        #: The last address that answered, and its overview.
+        #: The result of the last successful fetch: the address of the node, and the overview that it sent.
         self.latest: tuple[str, dict[str, Any]] | None = None
         self.jobs: list[dict[str, Any]] = []
         self._next_jobs_s = 0.0

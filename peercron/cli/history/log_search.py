@@ -17,7 +17,7 @@ def logs() -> None:
 
 @logs.command()
 @click.argument("text")
-@since_option(help="Only output since this time. A duration like 8h, a time like 18:00, or a date.  [default: 24h]")
+@since_option(help="How far back to search: a duration like 8h, a time like 18:00, or a date.  [default: 24h]")
 @click.option("--job", metavar="NAME", help="Only jobs with this name. In 'etl-*' the * stands for any text.")
 @click.option(
     "-n", "--count", type=click.IntRange(1, 1_000), default=100, help="Print at most this many lines.  [default: 100]"
@@ -26,7 +26,8 @@ def logs() -> None:
 def grep(text: str, since: str | None, job: str | None, count: int) -> int:
     """Find TEXT in the output of all runs.
 
-    All nodes search the outputs that they have kept. The newest slot comes first. TEXT is plain text, not a pattern.
+    All nodes search the outputs that they have kept. Matches are sorted by slot, newest first. TEXT is plain text, not
+    a pattern.
 
     Exit codes: 0 found, 3 not found, 5 a node could not be searched.
     """

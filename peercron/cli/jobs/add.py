@@ -39,7 +39,7 @@ A job has more settings than these options. Write them into a jobs.toml, and use
 @click.option(
     "--require",
     metavar="WORD",
-    help="With --after: how those jobs must have ended: all_succeeded, any_succeeded, all_done or any_failed.  "
+    help="How the jobs in --after must have ended: all_succeeded, any_succeeded, all_done or any_failed.  "
     "[default: all_succeeded]",
 )
 @click.option(
@@ -95,8 +95,8 @@ A job has more settings than these options. Write them into a jobs.toml, and use
 @click.option(
     "--guarantee",
     metavar="WORD",
-    help="What happens to a run whose node was lost. at_least_once, effectively_once: it starts again; at_most_once: "
-    "it does not.  [default: at_least_once]",
+    help="Whether a run starts again if its node is lost. It does with at_least_once and effectively_once, but not "
+    "with at_most_once.  [default: at_least_once]",
 )
 @click.option(
     "--retry",

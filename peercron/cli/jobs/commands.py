@@ -36,14 +36,14 @@ from peercron.cli.runs import print_new_run, run_columns
 from peercron.errors import Refused
 from peercron.units import counted
 
-#: Value of `job list --state` -> function that returns whether a job is in this state.
+#: Maps each value of `job list --state` to a function that returns whether a job is in that state.
 STATES: Final[Mapping[str, Callable[[Row], object]]] = {
     "active": lambda row: not row["paused"],
     "paused": lambda row: row["paused"],
     "running": lambda row: row["running"],
     "failing": lambda row: row["last"] and row["last"]["outcome"] in ("failed", "timed_out", "lost", "missed"),
 }
-#: Value of `job list --sort` -> sort key. "~" puts jobs without a next slot or a last run at the end of the list.
+#: Maps each value of `job list --sort` to its sort key. A missing time is replaced by "~", which sorts after all times.
 ORDERS: Final[Mapping[str, Callable[[Row], Any]]] = {
     "name": lambda row: row["key"],
     "next": lambda row: row["next"] or "~",
@@ -63,7 +63,7 @@ for command in (add, edit, apply, plan, export, explain, simulate, history):
 @job.command("list")
 @click.option("--tag", metavar="TAG", help="Only jobs with this tag.")
 @click.option("--namespace", metavar="NAME", help="Only jobs of this namespace.")
-@click.option("--owner", metavar="OWNER", help="Only jobs with this `owner`, which is a key of jobs.toml.")
+@click.option("--owner", metavar="OWNER", help="Only jobs of this owner (set with `owner` in jobs.toml).")
 @click.option(
     "--state",
     type=click.Choice(sorted(STATES)),
@@ -263,13 +263,13 @@ def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]
     type=click.IntRange(1),
     default=1,
     metavar="N",
-    help="If the slots begin flows (see `peercron flow`), run at most N flows at a time.  [default: 1]",
+    help="If each run of the job starts a flow (see `peercron flow`), run at most N flows at a time.  [default: 1]",
 )
 @common()
 def backfill(name: str, from_: str, to: str, dry_run: bool, force: bool, at_once: int) -> None:
     """Run past slots that have not succeeded.
 
-    The slots are those from --from to --to, at most 100. For each slot, the jobs that run after this job also run.
+    --from and --to select the slots, at most 100. Jobs that depend on this job also run for each slot.
     """
     options = options_of()
     body: dict[str, Any] = {"from": from_, "to": to, "dry_run": dry_run, "force": force}
@@ -356,7 +356,7 @@ def _dependents_first(rows: dict[str, Row]) -> list[str]:
 def slices(name: str) -> None:
     """Mode slice: show a job's slots on one node.
 
-    These are the next slot, the running slots, and those whose outcome the node has not reported to the cluster yet.
+    Shows the next slot, the running slots, and the slots whose outcome the node has not yet reported to the cluster.
     --addr chooses the node. Works without a leader.
     """
     options = options_of()

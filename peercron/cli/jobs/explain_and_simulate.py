@@ -78,7 +78,7 @@ def explain(name: str, at: str | None) -> None:
     "calendars",
     multiple=True,
     metavar="NAME=FILE",
-    help="With a jobs file: calendar NAME has the rules in FILE (see `calendar set`). Repeatable.",
+    help="Define calendar NAME with the rules in a file (see `calendar set`). Not with --cluster. Repeatable.",
 )
 @click.option("--from", "from_", metavar="INSTANT", help="Start of the simulation.  [default: now]")
 @duration("--lasting", default="1s", help="Assumed duration of runs whose job has never succeeded.  [default: 1s]")

@@ -19,7 +19,7 @@ from peercron.units import counted
 if TYPE_CHECKING:
     from peercron.jobs_toml import JobsFile
 
-#: Even a busy node checks and applies this many jobs per second. The timeout grows by one second per this many jobs.
+#: Even a busy node checks and applies jobs at this rate. Each job in a request adds 1/JOBS_PER_SECOND s to its timeout.
 JOBS_PER_SECOND = 200
 #: Actions that change something, and their signs in the output.
 _SIGNS = {"create": "+", "update": "~", "delete": "-"}
@@ -29,7 +29,7 @@ _file = click.option(
     "-f", "--file", required=True, metavar="FILE", help="A jobs.toml or JSON file, or - for standard input."
 )
 _prune = click.option(
-    "--prune", is_flag=True, help="Also delete jobs that have the file's `owner`, but are not in the file."
+    "--prune", is_flag=True, help="Also delete jobs that are not in the file but have the same `owner` as the file."
 )
 
 
