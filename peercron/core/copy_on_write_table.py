@@ -108,7 +108,7 @@ class View(Generic[K, V]):
     def __init__(self, table: Table[K, V]) -> None:
         self._table = table
         self._keys = list(table)
-        #: Key -> row at the time of the snapshot, for each row that has changed since.
+        #: The old versions of the rows that have changed since the snapshot was taken, by key.
         self._saved: dict[K, Any] = {}
 
     def save(self, key: K, row: Any) -> None:

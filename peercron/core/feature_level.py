@@ -94,8 +94,9 @@ LEVEL: Final = 3
 #: The release that introduced each level.
 RELEASES: Final[dict[int, str]] = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0"}
 
-#: Command, row, (row, field) or (enum, value) -> the level that added it. Everything else is of level 1. An entry must
-#: not be changed once it has been released.
+#: The feature level that introduced each part of the replicated data. A key is a command class, a row class, a pair
+#: (class, field name) or a pair (enum, value). Anything that is not listed has level 1. An entry must not be changed
+#: once it has been released.
 SINCE: Final[dict[Any, int]] = {
     # Leases.
     OpenClient: 2,
@@ -338,8 +339,8 @@ SINCE: Final[dict[Any, int]] = {
     # The audit log.
     (Proposal, "by"): 3,
     RecordChange: 3,
-    # This field is not replicated. It is listed because it is stored in the slice journal, which release 0.2.0 must be
-    # able to read until the cluster's level rises.
+    # This field is not replicated, but it is stored in the slice journal. It is listed here because release 0.2.0 must
+    # be able to read that journal until the cluster's level rises.
     (SlicePlan, "cluster_pause_after_ms"): 3,
 }
 

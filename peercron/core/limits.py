@@ -37,17 +37,19 @@ RECENT_RUNS_KEPT = 10_000
 #: dropped first.
 LEDGER_KEPT_PER_JOB = 1_000
 LEDGER_KEPT = 2_000_000
-#: Live runs of one job. With overlap = allow, further slots are skipped with a reason.
+#: Maximum number of live runs of one job. At this limit, a job with overlap = allow skips its slots, and the ledger
+#: says why.
 LIVE_RUNS_PER_JOB_MAX = 256
 #: How many deleted jobs keep their runs and ledger. Beyond this, the jobs that were deleted first are dropped as soon
 #: as they have no live run.
 DELETED_JOBS_KEPT = 256
-#: Definitions in one ApplyJobs. Checking and storing them blocks the event loop for some tens of milliseconds.
+#: Maximum number of jobs in one ApplyJobs command. Checking and storing that many jobs blocks the event loop for some
+#: tens of milliseconds.
 JOBS_PER_APPLY_MAX = 5_000
-#: Maximum number of jobs in a job file that is uploaded in parts. Each part is checked when it arrives, so applying the
-#: whole file blocks the event loop no longer than one ApplyJobs.
+#: Maximum number of jobs in a job file that is uploaded in parts. Applying such a file blocks the event loop no longer
+#: than one ApplyJobs does, because each part was already checked when it arrived.
 JOBS_PER_FILE_MAX = 20_000
-#: Job files that can arrive in parts at the same time.
+#: Maximum number of job files that are being uploaded in parts at the same time.
 STAGED_FILES_MAX = 4
 #: An incomplete job file that has received nothing for this long is dropped when a part of another file arrives.
 STAGED_FILE_IDLE_MS = 60_000
@@ -70,7 +72,7 @@ REASON_LENGTH_MAX = 512
 CHECKPOINT_BYTES_MAX = 64 * 1024
 #: Length of "module:Class", the name of a job class.
 TARGET_LENGTH_MAX = 512
-#: Largest `memory_max` and `keep.output_max` of a job. The value is the size of a process's address space.
+#: Upper limit of a job's `memory_max` and `keep.output_max`: 128 TiB, the size of a process's address space.
 MEMORY_BYTES_MAX = 1 << 47
 #: Smallest `keep.history` and `keep.output` of a job.
 KEEP_MS_MIN = 3_600_000
@@ -87,18 +89,20 @@ URL_LENGTH_MAX = 8_192
 PATH_LENGTH_MAX = 4_096
 #: The last millisecond of the year 9999. Python's `datetime` supports no later instants.
 INSTANT_MS_MAX = 253_402_300_799_999
-#: One planning turn fires the due slots of at most this many jobs, and examines at most this many waiting runs. Runs
-#: for which a node has free capacity again are placed in addition to these.
+#: One planning turn fires the due slots of at most FIRES_PER_PLAN_MAX jobs, and examines at most
+#: PLACEMENTS_PER_PLAN_MAX waiting runs. A run does not count towards this limit if it waited for a full node that has
+#: free capacity again.
 FIRES_PER_PLAN_MAX = 64
 PLACEMENTS_PER_PLAN_MAX = 64
-#: Jobs that one planning turn resumes because their pauses have ended.
+#: One planning turn resumes at most this many jobs whose timed pause has ended.
 RESUMED_PER_PLAN_MAX = 64
-#: New and edited jobs whose next slot is computed in one planning turn, in addition to the jobs with due slots.
+#: One planning turn computes the next slot of at most this many new or edited jobs. Jobs with due slots have their own
+#: limit, FIRES_PER_PLAN_MAX.
 CURSORS_READ_PER_PLAN_MAX = 64
-#: In one planning turn, a new leader examines at most this many jobs, this many waiting runs and this many locks. Such
-#: a turn takes a few milliseconds.
+#: A new leader must examine all jobs, waiting runs and locks once. It examines at most this many of each kind in one
+#: planning turn, which takes a few milliseconds.
 JOBS_SEEN_PER_PLAN_MAX = 1_000
-#: Due slots of all jobs in one planning turn. At this limit, the other jobs wait for the next turn.
+#: Once a planning turn has collected this many due slots from all jobs, the remaining jobs wait for the next turn.
 SLOTS_LISTED_PER_PLAN_MAX = 1_024
 #: Proposed commands whose result is not known yet. At this limit, the planner proposes no more.
 PLANS_IN_FLIGHT_MAX = 256
@@ -122,7 +126,7 @@ FLOWS_KEPT_BYTES = 64 << 20
 #: Size of the result that a run can leave for later steps of its flow, and of all results in one flow together.
 RESULT_BYTES_MAX = 16 << 10
 RESULTS_PER_FLOW_BYTES_MAX = 256 << 10
-#: Channels for alerts, and the length of a channel's address, URL or command.
+#: Maximum number of alert channels, and maximum length of a channel's address, URL or command.
 CHANNELS_MAX = 100
 CHANNEL_TARGET_LENGTH_MAX = 2_000
 #: How many notices can wait for one channel, and how long a notice can wait while the channel fails. Beyond these
@@ -152,15 +156,15 @@ PAYLOAD_PART_BYTES_MAX = 128 * 1024
 #: Bytes of all webhook payloads together, including unfinished uploads. If there is no room for a new payload, the
 #: oldest payloads of ended runs are dropped.
 PAYLOADS_BYTES_MAX = 128 << 20
-#: Each payload counts towards PAYLOADS_BYTES_MAX with its size plus this many bytes.
+#: Overhead that is added to the size of each payload when the total is checked against PAYLOADS_BYTES_MAX.
 PAYLOAD_ROW_BYTES = 512
 #: An upload of a payload can be dropped when no further part has arrived for this long.
 PAYLOAD_UPLOAD_MS_MAX = 60_000
-#: Length of the name of a webhook event, of its id, and of the media type of the body.
+#: Maximum length of each of these texts of a webhook call: the event name, the event id, and the body's media type.
 EVENT_TEXT_LENGTH_MAX = 128
 #: Maximum number of names in `Payload.left_out`, which lists the fields of a webhook call that did not become params.
 LEFT_OUT_NAMED_MAX = 64
-#: Removed members that are remembered, so that they learn of their removal when they come back.
+#: How many removed members the cluster remembers. If one of them comes back, it is told that it was removed.
 REMOVED_KEPT = 256
 #: How many names of former members are kept. The history and job definitions can still refer to these members.
 FORMER_NAMES_KEPT = 1_000
@@ -197,8 +201,8 @@ SLICE_SLOTS_SEARCHED_MAX = 2_000
 #: How far ahead one search for a node's next slot looks. The limit bounds the duration of the search: for a rare
 #: schedule, such as 29 February, each examined slot takes milliseconds.
 SLICE_SEARCH_AHEAD_MS_MAX = 366 * 86_400_000
-#: The planner examines at most this many jobs in mode slice in one turn. It looks for due slots whose node is not a
-#: member of the cluster. Such a node cannot report its slots, so the leader records them.
+#: In mode slice, each node reports its own slots. If a node is not a member of the cluster, the leader must record that
+#: node's due slots instead. One planning turn searches at most this many jobs for such slots.
 ABSENCES_PER_PLAN_MAX = 16
 #: Slots in one RecordSlices. A node with more slots sends several commands.
 SLICE_ENTRIES_PER_RECORD_MAX = 64
@@ -214,7 +218,7 @@ KEYS_MAX = 1_000_000
 #: list the keys again.
 CHANGES_KEPT = 20_000
 CHANGES_KEPT_BYTES = 32 << 20
-#: Each change counts towards CHANGES_KEPT_BYTES with the size of its key and value plus this many bytes.
+#: Overhead per change. For CHANGES_KEPT_BYTES, the size of a change is the size of its key and value plus this.
 CHANGE_BYTES_MIN = 100
 #: How many of the newest events each member keeps. A reader that falls further behind misses events.
 EVENTS_KEPT = 10_000
@@ -235,7 +239,7 @@ LEASE_FORM = f"{LEASE_MS_MIN} ms to {LEASE_MS_MAX // 86_400_000} days"
 JITTER_MS_MAX = 24 * 3_600_000
 #: Health checks of one job.
 CHECKS_PER_JOB_MAX = 8
-#: Jobs that have health checks. One member may have to run the checks of all these jobs.
+#: Maximum number of jobs that have health checks. One member may have to run the checks of all these jobs.
 CHECKED_JOBS_MAX = 1_000
 CHECK_INTERVAL_MS_MIN = 200
 CHECK_INTERVAL_MS_MAX = 3_600_000
@@ -245,7 +249,7 @@ CHECK_STREAK_MAX = 100
 LISTENERS_MAX = 256
 CONDITION_LENGTH_MAX = 1_024
 CONDITION_DEPTH_MAX = 32
-#: Largest value of a key that a condition reads. A condition that reads a larger value is false.
+#: A condition can read values of at most this many bytes. If it reads a key with a longer value, it is false.
 CONDITION_VALUE_BYTES_MAX = 4_096
 #: Results of health checks in one ReportHealth command. A member with more results sends several commands.
 HEALTH_REPORTS_MAX = 64
@@ -264,7 +268,7 @@ VISIBILITY_MS = 30_000
 ATTEMPTS_PER_ITEM = 5
 #: Largest `max_attempts` of a queue.
 ATTEMPTS_PER_ITEM_MAX = 1_000
-#: Items of one delivery, and bytes of their payloads together.
+#: Maximum number of items in one delivery, and maximum total size of their payloads.
 RECEIVED_MAX = 256
 RECEIVED_BYTES_MAX = 1 << 20
 #: A queue remembers the unique keys of removed items, so that it can ignore a duplicate that is put later. It keeps
@@ -276,7 +280,7 @@ ITEM_VARIABLE_BYTES_MAX = 100 * 1024
 #: One planning turn starts runs for at most this many queue items: for one job, and for all jobs together.
 TAKEN_PER_JOB_MAX = 32
 TAKEN_PER_PLAN_MAX = 256
-#: The search for a queue's oldest item that is not delayed examines at most this many items.
+#: To find the oldest available item of a queue, a search skips delayed items. It gives up after this many items.
 OLDEST_SEARCHED_MAX = 100
 #: Maximum number of dead letters that one ReplayItems command moves back to their queue.
 REPLAYED_MAX = 1_000
@@ -285,8 +289,8 @@ FLAP_FORGOTTEN_MS = 3_600_000
 #: A standby job returns to a member after the member has been healthy for a while. Each recent failure after the first
 #: doubles the required time. This is the maximum number of doublings.
 FLAP_DOUBLINGS_MAX = 5
-#: Upper limit of the doubled time for which a member must be healthy before a standby job returns to it. A
-#: `failback_after` above this limit is used unchanged.
+#: The doubling (see FLAP_DOUBLINGS_MAX) raises the required time to at most this value. If a job's `failback_after` is
+#: already longer, it is neither doubled nor shortened.
 FAILBACK_HOLD_MS_MAX = 3_600_000
 #: Maximum numbers of locks in use, of waiters for one lock, and of waiters for all locks together.
 LOCKS_MAX = 100_000
@@ -307,8 +311,8 @@ DEADLOCK_NAMED_MAX = 8
 #: Maximum number of grants that one planning turn proposes: for all locks, and for one lock.
 GRANTS_PER_PLAN_MAX = 128
 GRANTS_PER_LOCK_MAX = 64
-#: Timeout of the barrier of a parallel run. After it, the ready shards start without the others, if they are enough for
-#: the job's quorum.
+#: How long the ready shards of a parallel run wait at the barrier for the other shards. After this time, the ready
+#: shards start alone, provided that their number reaches the job's quorum.
 BARRIER_MS_MAX = 30_000
 #: Maximum length of a job's node filter (`where`) in characters, and its maximum nesting depth.
 WHERE_LENGTH_MAX = 1_024

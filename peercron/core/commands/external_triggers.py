@@ -24,7 +24,7 @@ class CallHook:
 
     key: str
     params: tuple[tuple[str, str], ...] = ()
-    #: The body of the call. If `StagePayload` has uploaded the first parts, only the last part. None: there is no body.
+    #: The body of the call. If `upload` is set, this field holds only the body's last part. None: there is no body.
     payload: Payload | None = None
     #: Id of the `StagePayload` upload that has the first parts of the body. 0: there was no upload.
     upload: int = 0

@@ -25,7 +25,7 @@ class ApplyJobs:
     """Create or replace all of these jobs, or none."""
 
     definitions: tuple[Definition, ...]
-    #: Also delete all other jobs of this owner. None: delete no job.
+    #: Delete each job that has this value as its `owner` and is not in `definitions`. None: delete no job.
     prune_owner: str | None = None
     #: True: refuse (conflict) if the cluster has any job.
     only_if_empty: bool = False

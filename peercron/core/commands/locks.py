@@ -67,8 +67,8 @@ def lock_result(done: Done) -> Granted | Waiting:
 class GrantLock:
     """Grant a lock to its first waiter, if the lock has room for another owner. The planner proposes this command.
 
-    The command first removes lost grants that no longer block the lock. It grants nothing if the first waiter is a run,
-    because a run gets its lock together with an attempt.
+    A lost grant blocks the lock until its lock delay is over. The command first removes the grants whose delay is over.
+    It grants nothing if the first waiter is a run, because a run gets its lock together with an attempt.
     """
 
     namespace: str
@@ -96,8 +96,8 @@ class ForsakeLock:
     namespace: str
     name: str
     waiter: int
-    #: Log index of the AcquireLock command to cancel. If the client has sent that AcquireLock again in the meantime,
-    #: this ForsakeLock changes nothing.
+    #: Log index of the AcquireLock command to cancel. If the client has repeated its AcquireLock since then, the waiter
+    #: belongs to the newer command, and this ForsakeLock changes nothing.
     served: int
     #: Whether to release the lock if the waiter was granted it meanwhile.
     release: bool = False

@@ -99,7 +99,9 @@ class ExtendDelivery:
 
 @dataclass(frozen=True, slots=True)
 class TakeItem:
-    """Start a run for the next item of a job's queue. If the item belongs to a run already, continue that run.
+    """Start a run for the next item of a job's queue.
+
+    In mode queue, an existing run may be waiting for this item. Then that run continues, and no new run starts.
 
     The planner proposes this when one of the job's nodes has capacity for another item.
     """

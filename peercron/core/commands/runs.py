@@ -18,9 +18,9 @@ class RunJob:
     key: str
     #: Parameters, each as (name, value).
     params: tuple[tuple[str, str], ...] = ()
-    #: To repeat an ended run, or a slot that got no run: the run id in its ledger entry. Otherwise empty. The new run
-    #: gets the slot of the old one. If `params` is empty, the new run also gets the old parameters, provided that they
-    #: are still stored.
+    #: Id of an ended run to repeat. Empty: repeat nothing. A slot that got no run can be repeated too, with the run id
+    #: in its ledger entry. The new run gets the same slot. If `params` is empty, the new run also gets the old
+    #: parameters, provided that they are still stored.
     again: str = ""
     #: True: this run does not trigger the downstream jobs. False: it triggers them as usual, so repeating a step of a
     #: flow also repeats the later steps.
@@ -83,7 +83,7 @@ class AttemptStarted:
 
 @dataclass(frozen=True, slots=True)
 class AttemptReady:
-    """Report that the process of an attempt is prepared, and waits at the barrier for the other shards."""
+    """Report that an attempt is ready to start. Its prepared process now waits at the barrier for the other shards."""
 
     run_id: str
     token: int

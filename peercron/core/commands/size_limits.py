@@ -108,7 +108,7 @@ BOUNDS: Final[dict[type, dict[str, Bound]]] = {
 }
 
 
-#: Command -> (field, function that reads the field, largest size) for each field in BOUNDS.
+#: BOUNDS, prepared for fast checks. Each command has one tuple per field: (name, getter, largest size).
 _CHECKS: Final = {
     command: tuple((field, attrgetter(field), bound) for field, bound in bounds.items())
     for command, bounds in BOUNDS.items()

@@ -17,7 +17,7 @@ class BeginRestore:
     parts: int
     #: Size of the snapshot, in bytes.
     size: int
-    #: True: allow the snapshot to replace existing data. False: the command is refused (conflict) in that case.
+    #: True: the snapshot may replace existing data. False: refuse the command (conflict) if the cluster has data.
     force: bool = False
     #: The feature level that the snapshot is written in.
     level: int = 1

@@ -14,7 +14,8 @@ from peercron.core.queries.runs import find_run
 from peercron.core.reasons import words
 from peercron.units import counted, span
 
-#: Kind of job problem -> its `Finding.check`. `doctor.jobs` and `doctor.flows` report the other kinds of job problems.
+#: The kinds of job problems that this module reports, each with its value for `Finding.check`. `doctor.jobs` and
+#: `doctor.flows` report the remaining kinds.
 _CHECKS: Final = {
     ProblemKind.FLOW: "flow_failed",
     ProblemKind.LATE: "run_late",

@@ -84,7 +84,7 @@ def of_waiting(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
 
 
 def of_full_nodes(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
-    """Yield a finding for each group of nodes that are full while runs wait for them.
+    """Yield findings on runs that wait for full nodes. Runs that wait for the same nodes share a finding.
 
     Also yields None once per run, so that the caller can let other work run during a long search.
     """
@@ -103,7 +103,7 @@ def of_full_nodes(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
 def _unstarted(state: ClusterState, job: Job, now_ms: int) -> Iterator[Finding]:
     """Yield a finding if the job's last slots were not started because no node is eligible.
 
-    This finding appears earlier than that of `of_waiting`, which reports a waiting run only after WAITS_LONG_MS.
+    This is an early warning. Once a run has waited for WAITS_LONG_MS, `of_waiting` reports it instead.
     """
     live = [state.runs[run_id] for run_id in state.live_runs.get(job.uid, ())]
     waiting = next((run for run in live if run.id in state.unplaced and not run.posted), None)
@@ -119,7 +119,7 @@ def _unstarted(state: ClusterState, job: Job, now_ms: int) -> Iterator[Finding]:
 
 
 def _count_skipped_slots(state: ClusterState, job: Job, since_ms: int) -> int:
-    """Return how many of the job's newest slots in a row were not started.
+    """Count the job's unstarted slots, going backwards from the newest ledger entry until an entry does not count.
 
     A slot counts if it was skipped after `since_ms`, or cancelled before its first attempt. The result is at most
     ENTRIES_EXAMINED.
@@ -203,7 +203,7 @@ def _missing(state: ClusterState, job: Job, now_ms: int) -> Iterator[Finding]:
         ago, why = span(now_ms - first.decided_ms), words(last.reason).removeprefix("missed: ")
         what = f"{len(missed)}{more} {were} missed, the first {ago} ago; the last one: {why}"
         yield warning("slots_missed", _at(job), what, _after_misses(job, first.slot_ms, last.slot_ms))
-    elif problem is not None:  # the ledger has dropped the slots
+    elif problem is not None:  # the entries of the missed slots are no longer in the ledger
         what = f"no run has succeeded since slots were missed {span(now_ms - problem.last_ms)} ago"
         yield warning("slots_missed", _at(job), what, f"peercron job explain {short_name(job.key)}")
 
@@ -235,9 +235,9 @@ def _after_misses(job: Job, from_ms: int, to_ms: int) -> str:
 
 
 def _newest(state: ClusterState, job: Job) -> list[LedgerEntry]:
-    """Return the job's ledger entries from the newest back to the last run that did not fail.
+    """Return the job's latest ledger entries, newest first.
 
-    The list has at most ENTRIES_EXAMINED entries.
+    The list ends with the most recent run that did not fail, or after ENTRIES_EXAMINED entries.
     """
     newest = []
     for packed in islice(reversed(state.ledger.get(job.uid, ())), ENTRIES_EXAMINED):

@@ -96,7 +96,7 @@ class Channel:
 
 @dataclass(frozen=True, slots=True)
 class Silence:
-    """A time without notices about the jobs, nodes and queues that match a pattern."""
+    """A silence suppresses notices until `until_ms`. It covers the jobs, nodes and queues that match a pattern."""
 
     until_ms: int
     #: The reason for the silence, as free text.

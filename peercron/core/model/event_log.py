@@ -62,7 +62,10 @@ class Event:
 
 
 class _Events:
-    """A log that begins after the command with the index `index`. It keeps at least the newest EVENTS_KEPT events."""
+    """A list of the events of all commands after the log index `index`.
+
+    Old events are dropped, but at least the newest EVENTS_KEPT events are kept.
+    """
 
     def __init__(self, index: int) -> None:
         #: The log has all events after this position.
@@ -103,7 +106,10 @@ class AuditLog:
 
     @property
     def floor(self) -> Position:
-        """Return the position after which the log is complete, except for data changes such as key writes."""
+        """Return the position after which no change of a job, a member or the like has been dropped.
+
+        Data changes, such as key writes, may be missing even after this position.
+        """
         return self._changes.floor
 
     def add(self, index: int, at_ms: int, what: str, name: str, by: str, *, is_data: bool) -> None:
@@ -112,7 +118,7 @@ class AuditLog:
         (self._data_changes if is_data else self._changes).append(event)
 
     def after(self, position: Position, most: int | None = None) -> list[Event] | None:
-        """Return the changes after this position, at most `most`. Old changes of data may be missing.
+        """Return up to `most` changes after this position. Old data changes, such as key writes, may be missing.
 
         Returns None if the position is before `floor`, because then changes of jobs or members may be missing, too.
         """
@@ -133,7 +139,7 @@ class EventLog(_Events):
         self.audit: AuditLog = AuditLog(index)
 
     def add(self, index: int, at_ms: int, kind: str, what: str, name: str, facts: dict[str, str | int]) -> None:
-        """Append an event of a command. `index`: the log index of the command. Its events are numbered from 1."""
+        """Append an event that the command at log index `index` caused. Each command's events are numbered from 1."""
         newest = self._events[-1] if self._events else None
         n = newest.n + 1 if newest is not None and newest.index == index else 1
         by = (("by", self.actor),) if self.actor else ()

@@ -24,7 +24,8 @@ ENDS: Final = frozenset({"succeeded", "failed", "timed_out", "cancelled", "lost"
 #: Outcomes of slots that got no run.
 WITHOUT_RUN: Final = frozenset({"skipped", "missed"})
 
-#: Code of the reason why a slot got no run -> value of the metric label `reason`. Other codes count as `other`.
+#: Values of the metric label `reason`, by reason code. The codes say why a slot got no run. A code that is not listed
+#: gets the label `other`.
 LABEL_BY_CODE: Final[dict[str, str]] = {
     "job_paused": "job_paused",
     "cluster_paused": "cluster_paused",
@@ -90,7 +91,7 @@ class Statistics:
         self.duration_ms: Histogram = Histogram(DURATION_MS)
         #: Keys of the paused jobs.
         self.paused: dict[str, None] = {}
-        #: Kind -> number of leases.
+        #: Number of leases of each kind.
         self.leases: Counter[str] = Counter()
 
     def recount(self, jobs: Iterable[Job], leases: Iterable[Lease]) -> None:

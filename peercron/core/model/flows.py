@@ -29,9 +29,9 @@ class Flow:
     created_ms: int
     #: The params with which the flow was started. Each step gets them too.
     params: Params = ()
-    #: Maximum number of flows of the job `job_uid` that run at the same time. The first run of this flow waits until
-    #: there is room, and the later steps ignore the `overlap` of their jobs.
-    #: 0: there is no maximum, and each step follows the `overlap` of its job.
+    #: How many flows of the first job (`job_uid`) may run at the same time. At this limit, the first run of this flow
+    #: waits for an earlier flow to end. With a limit, the later steps ignore the `overlap` setting of their jobs.
+    #: 0: there is no limit, and each step follows the `overlap` setting of its job.
     beside: int = 0
     #: Number of the flow's live runs.
     live: int = 0
@@ -48,7 +48,8 @@ class Step:
     """One job's step in a flow: the job's newest run in that flow, or the reason why it got no run."""
 
     run_id: str
-    #: Ids of the ended upstream runs that have already caused this job to run, or to be skipped, in this flow.
+    #: Ids of the upstream runs whose outcomes this step has already used. A step uses outcomes when it runs or is
+    #: skipped because of them.
     after: tuple[str, ...] = ()
     #: The outcome of the run. Until the run ends, the value is QUEUED, even while the run is running.
     state: RunState = RunState.QUEUED
@@ -71,8 +72,8 @@ class End:
     run_id: str
     slot_ms: int
     state: RunState
-    #: Id of the flow to which the run or slot belongs. Empty: it belongs to no flow. ALONE: a user wanted to run the
-    #: job without its downstream jobs, so they ignore the outcome.
+    #: Id of the flow to which the run or slot belongs. Empty: it belongs to no flow. ALONE: a user started the run
+    #: without its downstream jobs, so those jobs ignore this outcome.
     flow: str = ""
     #: False: the slot got no run.
     has_run: bool = True
@@ -84,7 +85,7 @@ class End:
 class FlowGraph:
     """Cached results of `queries.jobs_of_flow`. The cache is cleared when a job's `after` setting changes."""
 
-    #: Job key -> key of the first job in the flows to which the job belongs.
+    #: Maps the key of a job to the key of the job that begins its flows.
     first_jobs: dict[str, str] = field(default_factory=dict)
     #: Job key -> keys of the jobs that come after this job in its flows.
     behind: dict[str, dict[str, None]] = field(default_factory=dict)

@@ -9,7 +9,7 @@ CHECK_INTERVAL_MS: Final = 5_000
 CHECK_TIMEOUT_MS: Final = 2_000
 CHECK_RISE: Final = 2
 CHECK_FALL: Final = 3
-#: Name of the check that runs the probe of a job's trigger. No other check can have this name.
+#: A job can be triggered by a probe. That probe runs as a check with this name, which no other check can have.
 TRIGGER_CHECK: Final = "on:"
 
 
@@ -51,7 +51,7 @@ class EndpointProbe:
 
 @dataclass(frozen=True, slots=True)
 class FileProbe:
-    """Passes if there is a file or folder with this path. Only triggers have this probe."""
+    """Passes if a file or folder exists at this path. A job can use this probe as its trigger, but not as a check."""
 
     path: str
 

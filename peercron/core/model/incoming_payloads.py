@@ -9,7 +9,7 @@ from peercron.core.limits import PAYLOAD_ROW_BYTES
 
 @dataclass(frozen=True, slots=True)
 class Payload:
-    """The body of a webhook call, with its media type and its event."""
+    """The body of a webhook call, its media type, and the name and id of the event that the call reports."""
 
     #: The body. The node that receives the webhook call splits a large body into several parts.
     parts: tuple[bytes, ...] = ()
@@ -35,7 +35,7 @@ class Payload:
 
 @dataclass(frozen=True, slots=True)
 class PayloadUpload:
-    """The first parts of a payload whose webhook call is not complete yet."""
+    """An unfinished upload of a large payload: the parts that have arrived before the `CallHook` command."""
 
     parts: tuple[bytes, ...]
     #: When the newest of these parts arrived.
