@@ -18,8 +18,8 @@ Address = tuple[str, int]
 #: Shortest and longest pause between two attempts to connect to a peer, for the member with the larger id. The pause
 #: grows with each failure. All pauses in this module are lengthened or shortened at random by up to 30 %.
 BACKOFF_S: Final = (0.02, 0.5)
-#: The member with the smaller id dials after this time without a connection. After a rejection, both members wait this
-#: long before they dial each other again.
+#: If two members have had no connection for this long, the one with the smaller id dials too. After a rejection, both
+#: members wait this long before they dial each other again.
 SECOND_DIAL_S: Final = 1.0
 #: Pause between two attempts to connect to a hint: an address where a member with an unknown id may listen.
 DISCOVERY_S: Final = 3.0
@@ -53,8 +53,8 @@ class Dialer:
             peers: member id -> its address.
             hints: addresses where a member with an unknown id may listen.
         """
-        # A hint may be an address that belonged to a peer until now. This peer probably still listens there. While the
-        # peer is connected, do not dial the hint: a second connection could replace the first and lose messages.
+        # An address may change from a peer's address into a hint. That peer probably still listens there, so do not
+        # dial the hint while the peer is connected. A second connection could replace the first and lose messages.
         last_peers = {address: peer for peer, address in self._tasks if peer is not None}
         targets: list[tuple[str | None, Address]] = [*peers.items(), *((None, hint) for hint in hints)]
         for target in [target for target in self._tasks if target not in targets]:
@@ -81,8 +81,8 @@ class Dialer:
     async def _discover(self, address: Address, peer: str) -> None:
         """Dial an address again and again, to find the member that listens there.
 
-        `peer` is the member that probably listens there, or empty. While this peer is connected, the task only waits.
-        When a connection has shown that the address is this member's own, the task never dials it again.
+        `peer` is the id of the member that probably listens there, or "" if unknown. Dialing pauses while that member
+        is connected. Dialing stops for good if the address turns out to be this member's own.
         """
         while True:
             known = peer and (peer == self._pool.me or self._pool.connection_to(peer) is not None)

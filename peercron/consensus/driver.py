@@ -210,7 +210,7 @@ class Driver:
         try:
             self._deliver(out)
         except Exception:
-            # The error is in the node, not in the consensus. So the turns go on, because the peers need them.
+            # The listener has failed, but the consensus is intact. Do not halt, because the peers need this member.
             log.exception("turn_listener_failed")
         self._snapshot_if_due()
 

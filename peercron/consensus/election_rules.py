@@ -31,23 +31,23 @@ EMPTY_LOG: LogPosition = (0, 1)
 #: After the leader is lost, the first member in `ElectionRules.order` campaigns at once. Each further member campaigns
 #: this much later than the one before it, if there is still no new leader.
 RANK_DELAY_S = 0.025
-#: Maximum random time that is added to the delay of a member.
+#: Maximum random time that is added to the delay before a member campaigns; see RANK_DELAY_S.
 RANK_JITTER_S = 0.003
 #: This time is used in two ways:
 #: - After granting a pre-vote, a member waits this long before it asks for pre-votes itself.
-#: - For this long after asking for pre-votes, a member refuses its own pre-vote to peers that have an equal log and
-#:   come later in `ElectionRules.order`.
+#: - For this long after asking for pre-votes, a member grants no pre-vote to a peer that has an equal log and comes
+#:   later in `ElectionRules.order`.
 YIELD_S = 0.05
 #: A peer that has lost the leader may offer its pre-vote without being asked. Such an offer counts for this long.
 OFFER_S = 0.1
 #: Range of the random delay before a candidate campaigns again after a split vote. The candidate does not wait for a
 #: whole election time-out.
 SPLIT_DELAY_S = (0.005, 0.040)
-#: Range of the random delay before a pre-vote round that won no majority is repeated. The bounds are fractions of the
-#: minimum election time-out.
+#: If a pre-vote round wins no majority, the member starts another one after a random delay in this range. The bounds
+#: are fractions of the minimum election time-out.
 RETRY_SHARE = (0.2, 0.5)
-#: When a new pre-vote round begins, late answers to older rounds still count if those rounds began at most this long
-#: ago. A busy member may need longer for its answer than the pause between two rounds.
+#: A busy peer may answer a pre-vote round after the next round has begun. Such late answers still count. Each new round
+#: discards only the rounds that began more than this long ago.
 ROUND_COUNTS_S = 1.0
 #: A member refuses a pre-vote while it hears the leader. If it loses the leader within this time after the refusal, it
 #: reconsiders the request.
@@ -70,7 +70,7 @@ class ElectionRules:
     #: True: this member campaigns because the leader transfers its leadership. Then the other members may vote for this
     #: member although they still hear the leader.
     transfer: bool = False
-    #: Peer -> (position of its log, its term) when it connected.
+    #: Peer -> (log position, term) that the peer reported when it connected.
     peer_logs: dict[str, tuple[LogPosition, int]] = field(default_factory=dict)
     #: When the next pre-vote round may begin.
     retry_at_s: float = float("-inf")
@@ -93,7 +93,7 @@ class ElectionRules:
         """Record that the leader has sent a message. This ends the member's own pre-vote round."""
         if term != self._leader_term:
             self.leader, self._leader_term = leader, term
-            self.detector.disconnected()  # do not count the time without a leader as a delay
+            self.detector.disconnected()  # the gap between two leaders must not count as a late heartbeat
         self.detector.heard(now_s)
         self._end_round()
 
@@ -135,7 +135,7 @@ class ElectionRules:
         """Decide what to do when the election time-out has passed.
 
         Returns:
-            Whether to campaign now, and the number of the pre-vote round to start, or None if no round must start.
+            (whether to campaign now, number of the pre-vote round to start). The number is None if no round is due.
         """
         if not self.peers:
             return True, None
@@ -211,7 +211,7 @@ class ElectionRules:
         return me in self.order and peer in self.order and self.order.index(me) < self.order.index(peer)
 
     def _is_majority(self, others: int) -> bool:
-        """Return whether this member plus this number of other voters is a majority."""
+        """Return whether this member and `others` more voters make a majority."""
         return others + 1 > (len(self.peers) + 1) / 2
 
     def _end_round(self) -> None:
@@ -235,7 +235,8 @@ class ElectionRules:
         """
         if theirs < own:
             return False
-        # In a new cluster, every journal counts as incomplete. So empty logs may vote, to elect the first leader.
+        # In a new cluster, every journal counts as incomplete, but a first leader must be elected. So the vote is also
+        # allowed if both logs are empty.
         return not incomplete or own == theirs == EMPTY_LOG or self._is_newest(candidate, term, theirs)
 
     def _is_newest(self, candidate: str, term: int, theirs: LogPosition) -> bool:

@@ -10,7 +10,8 @@ import math
 from dataclasses import dataclass
 from typing import Final
 
-#: The time-out is the heartbeat interval plus this many times the longest recent delay, within a minimum and a maximum.
+#: Time-out = heartbeat interval + DELAYS * the longest recent delay of the leader's messages. The result is clamped
+#: between a minimum and a maximum.
 DELAYS: Final = 4
 #: A measured delay decays exponentially, to half its value after this time.
 HALF_LIFE_S: Final = 60.0

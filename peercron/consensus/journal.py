@@ -26,9 +26,10 @@ from peercron.consensus.log_entry import NO_OP, Entry
 from peercron.errors import TooOld
 
 FORMAT: Final = 2
-#: A new segment repeats at most this many entries from before its snapshot, for followers that lag a little.
+#: Each snapshot begins a new segment. The last entries that the snapshot covers are copied into this segment, for
+#: followers that lag a little. This is the maximum number of such entries.
 TAIL_ENTRIES_MAX: Final = 2_000
-#: A new segment stops repeating entries from before its snapshot once their total size reaches this many bytes.
+#: Size limit for the same entries: no more are copied once they add up to this many bytes.
 TAIL_BYTES_MAX: Final = 1 << 20
 #: Name of a file that marks the journal as incomplete. The file is created before a torn tail is cut. After the cut, an
 #: _INCOMPLETE record in the journal replaces the file.
@@ -155,7 +156,7 @@ class Journal:
     def mark_complete(self) -> None:
         """Clear `incomplete`, because this member has caught up with a leader or has become the leader.
 
-        Its log then holds all that it ever acknowledged.
+        In both cases, its log again holds every committed entry that it had lost.
         """
         if self.incomplete:
             self.incomplete = False
@@ -172,8 +173,8 @@ class Journal:
             try:
                 self._append(name, self._pending)
             except OSError:
-                # Remove the part of the frame that still fitted on the disk. Nobody relies on this part, but after a
-                # restart it would look like a loss of acknowledged entries.
+                # Remove the partly written frame. It was never acknowledged, but a restart would take it for a torn
+                # tail and assume that acknowledged entries may be lost.
                 with suppress(OSError):
                     self._disk.truncate(name, self.bytes)
                 raise

@@ -15,7 +15,7 @@ class LinearizableReads:
         self._kernel, self._outbox, self._read_index = kernel, outbox, read_index
         self._forwarded_count = 0
         #: Reads that this member has sent to the leader, and reads that followers have sent to this member.
-        #: Token of the read on this member -> (id of the member that reads, token of the read on that member).
+        #: Local token of the read -> (id of the member where the read began, token that the read has there).
         self._forwarded: dict[int, tuple[str, int]] = {}
         #: The leader that this member has asked for read indexes. None: this member does not wait for an answer.
         self._asked: str | None = None
@@ -47,9 +47,9 @@ class LinearizableReads:
     def end_step(self) -> None:
         """Answer the reads that this member can answer now.
 
-        A leader answers a read when a quorum has acknowledged the step that `begin_step` assigned to the read. A member
-        that no longer leads answers None to the reads that it received as the leader. Reads that this member has sent
-        to a former leader also get None.
+        `begin_step` gives each read a step number. The leader answers the read once a majority has echoed that number.
+        A member that no longer leads answers None to the reads that it received as the leader. Reads that this member
+        has sent to a former leader also get None.
         """
         if self._asked is not None and self._asked != self._kernel.leader:
             self.fail_forwarded()

@@ -53,13 +53,13 @@ class Answer:
 
 
 def reconcile(log: Log, commit: int, message: dict[str, Any]) -> Accept | Answer:
-    """Decide about one append message of the current term.
+    """Decide which entries of an append message to take, if any. The message must be of the current term.
 
     Args:
         log: this member's log.
         commit: this member's commit index.
-        message: prevLogIdx, prevLogTerm, entries, commit_index. prevLogIdx is None if the leader must send a snapshot
-            to bring this member up to date.
+        message: has the fields prevLogIdx, prevLogTerm, entries and commit_index. prevLogIdx is None if the leader must
+            send a snapshot to bring this member up to date.
 
     Raises:
         SafetyViolation: the leader contradicts an entry that is committed here.

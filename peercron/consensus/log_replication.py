@@ -82,8 +82,8 @@ class FollowerReplication:
     def _check_complete(self, message: Message) -> None:
         """Mark the journal as complete if it has all entries that are committed in the leader's log.
 
-        In that case, the journal has regained any committed entries that it had lost. The last committed entry must
-        also be of the leader's own term, because a new leader may not know yet which earlier entries are committed.
+        Such a journal has regained any committed entries that it had lost. But a new leader may not know yet which
+        earlier entries are committed. So wait until the last committed entry is of the leader's own term.
         """
         journal, commit = self._kernel.journal, self._kernel.commit
         if commit >= message["commit_index"] and journal.term_at(commit) == message["term"]:

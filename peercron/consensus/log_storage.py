@@ -57,7 +57,7 @@ class LogStorage:
         """Restore the state machine from the newest readable snapshot, if there is one.
 
         Returns:
-            The configurations of the log.
+            The member configurations: the one in the snapshot, if any, and those in the journal after it.
 
         Raises:
             SnapshotDamaged: no readable snapshot covers the entries that are no longer in the journal.

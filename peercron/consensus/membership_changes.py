@@ -49,10 +49,11 @@ class MembershipChanges:
         return reason
 
     def promote_learners(self) -> None:
-        """Promote a learner that is to become a voter or witness, if its last round took less than `round_s`.
+        """Promote a learner to its planned role, voter or witness, once it has caught up with the log.
 
         A learner catches up in rounds. Each round covers the entries that arrived during the previous one, so the
-        rounds become shorter (Raft dissertation, section 4.2.1).
+        rounds become shorter (Raft dissertation, section 4.2.1). The learner has caught up when a round takes less than
+        `round_s`.
         """
         if not self._membership.learners or not self._kernel.noop_applied:
             return

@@ -14,10 +14,10 @@ PROPOSAL_BYTES_MAX: Final = 1 << 20
 #: A snapshot is sent in chunks of this size. The last chunk may be smaller.
 SNAPSHOT_CHUNK_BYTES: Final = 256 << 10
 
-#: An election waits for these messages. So the driver handles them before other work of the event loop.
+#: The driver handles these messages before other work of the event loop, so that elections are not delayed.
 ELECTION_MESSAGES: Final = frozenset({"prevote", "prevote_ok", "request_vote", "response_vote"})
-#: These messages are sent before the journal is flushed, because they do not claim that anything is on disk. A
-#: candidate that has sent `request_vote` flushes its own vote before it handles any answer.
+#: These messages are sent before the journal is flushed, because they do not claim that anything is on disk. This is
+#: also safe for `request_vote`: the candidate flushes its own vote before it handles any answer.
 EARLY_MESSAGES: Final = frozenset({"prevote", "prevote_ok", "request_vote", "propose"})
 
 Message = dict[str, Any]

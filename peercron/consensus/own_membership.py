@@ -56,12 +56,12 @@ class Membership:
         return self._was_member and self.committed.seat(self._kernel.me) is None
 
     def replace(self, configurations: Configurations) -> None:
-        """Use these configurations, at the start or after a snapshot has replaced the log."""
+        """Switch to these configurations. Called when the member starts, and after a snapshot has replaced the log."""
         self.configurations = configurations
         self._activate()
 
     def log_changed(self, previous: int, entries: Sequence[Entry]) -> None:
-        """Update the configurations, because `entries` have replaced all that followed index `previous` in the log."""
+        """Update the configurations, because the log was cut after index `previous` and `entries` were appended."""
         was_cut = self.configurations.cut(previous)
         if self.configurations.append(entries) or was_cut:
             self._activate()

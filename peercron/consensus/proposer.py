@@ -34,7 +34,7 @@ class _Pending:
     deadline_s: float
     #: True: the proposal is never forwarded to another member or sent again. It is dropped unless this member leads.
     here: bool = False
-    #: How often the proposal was sent.
+    #: How many times the proposal was sent.
     sent: int = 0
     sent_s: float = 0.0
 
@@ -142,8 +142,8 @@ class Proposer:
         if pending is None or pending.verdict.done():
             return
         if isinstance(verdict, Refused) and verdict.code is Refusal.STALE_SESSION and pending.sent > 1:
-            # The state machine has refused a proposal that was sent more than once. An earlier copy may have been
-            # applied before the session ended, so the outcome is unknown.
+            # The proposal was refused because its session has ended. But it was sent more than once, and an earlier
+            # copy may have been applied while the session was open. So the outcome is unknown.
             pending.verdict.set_exception(OutcomeUnknown())
         else:
             pending.verdict.set_result(verdict)

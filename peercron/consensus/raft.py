@@ -46,8 +46,8 @@ MODULE_SEAMS: Final = ("createJournal", "createPoller", "monotonicTime", "pickle
 APPEND_BYTES_MAX: Final = 512 << 10
 #: The leader pauses sending entries to a follower while this many bytes of commands await its acknowledgement.
 WINDOW_BYTES_MAX: Final = 4 << 20
-#: At least one in this many heartbeats asks all followers for an acknowledgement. The other heartbeats ask only the
-#: followers that may lack entries.
+#: All followers must acknowledge at least every n-th heartbeat, where n is this number. The other heartbeats need an
+#: acknowledgement only from followers that may lack entries.
 ACKNOWLEDGE_EVERY: Final = 4
 #: A leader sends a new commit index together with the next entries. If it has no entries to send within this time, it
 #: sends the index alone. If a follower waits for a committed entry, the leader sends the index at once.
@@ -80,7 +80,7 @@ class KernelCallbacks(Protocol):
         """Return the length of an election time-out that begins now, for example after a message of the leader."""
 
     def apply(self, index: int, term: int, command: bytes) -> int:
-        """Apply an entry. Returns how many bytes to count for APPLY_BYTES_MAX in addition to the entry's length."""
+        """Apply an entry, and return its extra cost in bytes. Length plus extra cost counts towards APPLY_BYTES_MAX."""
 
     def apply_configuration(self, index: int, command: bytes) -> None: ...
     def needs_acknowledgements(self) -> bool:
@@ -106,7 +106,7 @@ _globals = _Globals()
 
 
 class _NoPickle:
-    """Replaces pickle in pysyncobj's module. Unpickling bytes of a peer would let the peer run code."""
+    """Replaces pickle in pysyncobj's module. Unpickling a peer's data would let the peer run code here."""
 
     def __getattr__(self, name: str) -> Any:
         raise AssertionError(f"pickle.{name} was called")
@@ -272,8 +272,8 @@ class Kernel(upstream.SyncObj):  # type: ignore[misc]
             self._SyncObj__raftMatchIndex.pop(node, None)
             del self._in_flight[peer]
         self._followers = {peer: self._node(peer) for peer in followers}
-        # pysyncobj counts majorities over this set, and asks its members for votes. The set has the same order in every
-        # process, see `PeerNode`.
+        # pysyncobj treats this set as the other voters: it asks them for votes, and counts them for majorities. The set
+        # has the same order in every process; see `PeerNode`.
         self._SyncObj__otherNodes = {self._followers[peer] for peer in self.voters}
         for peer, node in self._followers.items():
             if peer not in self._in_flight:
@@ -297,7 +297,7 @@ class Kernel(upstream.SyncObj):  # type: ignore[misc]
         self._SyncObj__onMessageReceived(self._node(peer), message)
 
     def deliver_ack(self, peer: str, message: dict[str, Any]) -> None:
-        """Handle a follower's acknowledgement. pysyncobj alone would resend entries that are already on their way."""
+        """Pass a follower's acknowledgement to pysyncobj, but keep it from resending entries that are in flight."""
         node = self._followers[peer]
         was_next = self._SyncObj__raftNextIndex[node]
         self.deliver(peer, message)

@@ -44,7 +44,9 @@ class ReadIndex:
         self._new_urgent |= urgent
 
     def assign_step(self, commit_index: int) -> bool:
-        """Make the new reads wait until a majority has seen the current step. `commit_index` becomes their read index.
+        """Make the new reads wait until a majority has echoed the current step number.
+
+        `commit_index` becomes their read index.
 
         Returns:
             Whether one of the new reads is urgent.
@@ -57,17 +59,20 @@ class ReadIndex:
         return urgent
 
     def acknowledged(self, peer: str, step: int) -> None:
-        """Record that the follower `peer` has seen the number of this step."""
+        """Record that the follower `peer` has echoed the step number `step` in an acknowledgement."""
         self._seen[peer] = max(step, self._seen.get(peer, 0))
 
     def proven(self, quorum: int) -> int:
-        """Return the last step that `quorum` voters have seen, this member included."""
+        """Return the highest step number that `quorum` voters have seen. This member counts as one of them."""
         others = sorted((self._seen.get(peer, 0) for peer in self.voters), reverse=True)
         needed = quorum - 1
         return others[needed - 1] if needed else self.step
 
     def take_proven(self, quorum: int) -> list[tuple[int, int]]:
-        """Remove the reads whose step was seen by `quorum` voters. Returns (token, read index) of each."""
+        """Remove the reads that may now be answered, and return (token, read index) of each.
+
+        A read may be answered once `quorum` voters have seen the step number that `assign_step` gave it.
+        """
         proven = self.proven(quorum)
         done = [(token, index) for step, index, token in self._waiting if step <= proven]
         self._waiting = [waiting for waiting in self._waiting if waiting[0] > proven]

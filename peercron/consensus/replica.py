@@ -39,8 +39,8 @@ from peercron.core.model.members import Configuration, Seat
 from peercron.errors import TooOld
 from peercron.wire.untyped_msgpack import unpack
 
-#: `raft.APPLY_BYTES_MAX` limits how many bytes one step applies. For this limit, these bytes are added to the length
-#: of each command, because many small commands are more work than one large command.
+#: `raft.APPLY_BYTES_MAX` limits how many bytes one step applies. Each command counts towards that limit with its length
+#: plus this many bytes, because many small commands are more work than one large command.
 COMMAND_COST_BYTES: Final = 512
 #: Interval of the steps of a non-voting member while no message arrives. Such a member has no election time-out.
 NO_VOTE_STEP_S: Final = 1.0

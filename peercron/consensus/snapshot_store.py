@@ -78,8 +78,8 @@ def header_end(begun: bytes) -> int | None:
 class SnapshotWriter:
     """Writes one snapshot file in order, from this member's state or from the leader's chunks.
 
-    The methods may run in a thread, one at a time. The writer syncs after every SYNC_BYTES. Otherwise the next sync of
-    the journal would have to wait until the whole snapshot is on the disk, and the event loop would wait too.
+    The methods may run in a thread, one at a time. The writer syncs each time it has written SYNC_BYTES. Without these
+    syncs, the next sync of the journal would block the event loop until the whole snapshot is on the disk.
     """
 
     def __init__(self, disk: Disk, index: int, term: int) -> None:

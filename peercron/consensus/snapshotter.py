@@ -22,18 +22,18 @@ T = TypeVar("T")
 #: Default of the journal limit: a snapshot is due when the newest segment of the journal has more bytes than this. The
 #: limit keeps restarts short.
 SNAPSHOT_JOURNAL_BYTES: Final = 16 << 20
-#: The journal limit is at least the size of the last snapshot divided by this number, so it grows with the state. A
-#: larger divisor would write a large state too often, although little of it has changed. A smaller divisor would slow
-#: down restarts, because they replay the whole segment.
+#: The journal limit grows with the state: it is at least the size of the last snapshot divided by this number. With a
+#: larger number, a large state would be written too often, although little of it has changed. With a smaller number,
+#: restarts would be slower, because a restart replays the whole segment.
 SNAPSHOT_PER_JOURNAL: Final = 16
 #: A member is catching up if it still has to apply more than this many committed entries. It should apply them before
 #: it writes a snapshot: the snapshot does not cover them, so they would be written to the journal a second time.
 BEHIND_MAX: Final = 16
 #: The journal limit is this many times higher for a member that is catching up, and for a leader that sends a snapshot
-#: to a follower. This delays their next snapshot. A newer snapshot of the leader would make the follower restart its
-#: download, so a slow follower might never catch up.
+#: to a follower. So both write their next snapshot later. If the leader wrote a new snapshot during a download, the
+#: follower would have to start over, and a slow follower might never catch up.
 BEHIND_FACTOR: Final = 4
-#: For BEHIND_FACTOR, a leader counts as sending a snapshot for this long after a follower's last request for a chunk.
+#: After a leader has sent a chunk of a snapshot, BEHIND_FACTOR applies to its journal limit for this long.
 INSTALL_S: Final = 10.0
 #: The journal limit of a leader with followers is multiplied by this factor. So the leader writes its snapshot later
 #: than the followers, which helps if the members share a disk.

@@ -52,7 +52,7 @@ class StreamingRestore:
             self._failure = error
 
     def take_over(self) -> None:
-        """Replace the state of the state machine by that of the snapshot."""
+        """Switch the state machine to the state that was read from the snapshot."""
         if self._failure is not None:
             raise self._failure
         self._restoration.take_over()

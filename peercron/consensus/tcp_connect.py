@@ -22,7 +22,7 @@ async def connect(
     """Connect to a host. Its addresses are tried in turn, until one accepts the connection.
 
     Args:
-        make_protocol: returns the protocol of a connection.
+        make_protocol: creates the asyncio protocol object for the connection.
         host: a name or an IP address.
         port: the TCP port.
         tls: the TLS settings; None: connect without TLS.
