@@ -116,7 +116,8 @@ class Acceptor:
     async def _open_tls(self, accepted: socket.socket, origin: str) -> None:
         """Do the TLS handshake on an accepted connection. If the client sent plain HTTP, send it `plain_response`."""
         try:
-            copy = accepted.dup()  # for the answer: asyncio closes `accepted` if the handshake fails
+            # asyncio closes `accepted` if the handshake fails, so `plain_response` needs a copy of the socket.
+            copy = accepted.dup()
         except OSError:
             accepted.close()
             return

@@ -163,7 +163,7 @@ def own_address(name: str) -> str:
 
 
 def peer_names(peers: Sequence[str]) -> dict[str, str]:
-    """Return address -> default name of each peer: its host, or host-port if several peers share the host.
+    """Map each peer's address to its default name. The name is the host, or host-port if peers share the host.
 
     >>> peer_names(["a:7400", "b:7400", "b:7401"])
     {'a:7400': 'a', 'b:7400': 'b-7400', 'b:7401': 'b-7401'}
@@ -174,6 +174,6 @@ def peer_names(peers: Sequence[str]) -> dict[str, str]:
 
 
 def default_name(host: str, port: int, *, with_port: bool) -> str:
-    """Return the default name of a node: its host, or host-port. "-" replaces characters that names cannot have."""
+    """Return the default name of a node: its host, or host-port. Invalid characters are replaced by dashes."""
     text = f"{host}-{port}" if with_port else host
     return re.sub(r"[^A-Za-z0-9._-]", "-", text).lstrip("-._")

@@ -11,8 +11,8 @@ from peercron.errors import ConfigError, Problem
 from peercron.text_decoding import TextError, decode_text, with_newlines
 
 _LONG_WEEKDAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
-#: Year first, with - or / or . between the numbers, perhaps followed by the time 00:00: 2026-1-5, 2026/01/05,
-#: 2026-01-05 00:00:00.
+#: Matches a date that begins with the year, such as 2026-1-5, 2026/01/05 or 2026.01.05. The time of midnight may
+#: follow, as in "2026-01-05 00:00:00".
 _YEAR_FIRST = re.compile(r"(\d{4})([-/.])(\d{1,2})\2(\d{1,2})(?:[ T]00:00(?::00(?:\.0+)?)?Z?)?", re.ASCII)
 #: Day first, with dots between the numbers: 5.1.2026, or 5.1. for each year. Slashes are not accepted here, because
 #: 5/1/2026 means January 5 in some countries and May 1 in others.
@@ -68,8 +68,9 @@ def _is_header(text: str) -> bool:
 
 
 def _rules_of_line(text: str, header: str) -> list[str]:
-    """Return the rules of a line. Leaves out a weekday that only describes a date, as in 2026-04-03,Friday.
+    """Return the rules in one line of a calendar file. A rule is a date, a range of dates or a weekday.
 
+    Leaves out a weekday that only describes a date, as in "2026-04-03,Friday".
     Raises ValueError if it is unclear whether two dates are two single days or a range.
     """
     cells = [_rule(cell) for part in _SEPARATOR.split(text) if (cell := part.strip(" \"'"))]
@@ -120,7 +121,7 @@ def _first_and_last(first: str, last: str, header: str) -> list[str]:
 
 
 def _rule(text: str) -> str:
-    """Return a rule in the form that the cluster stores. A text that is not recognized stays as it is."""
+    """Convert a date, a range or a weekday to the form that the cluster stores. Other text is returned as it is."""
     word = text.lower().removesuffix("s")
     if word in _LONG_WEEKDAYS:
         return WEEKDAYS[_LONG_WEEKDAYS.index(word)]

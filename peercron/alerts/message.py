@@ -57,7 +57,7 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class Digest:
-    """The content of a daily digest, which was due at `due_ms`. `report`: the body of GET /v1/report."""
+    """The content of a daily digest, which was due at `due_ms`. `report` is the response of GET /v1/report."""
 
     due_ms: int
     report: Mapping[str, Any]
@@ -91,9 +91,10 @@ def message_of(
 
 
 def _worst_first(notices: Iterable[Notice]) -> tuple[Notice, ...]:
-    """Group the notices by their subject, such as a job or a node, and sort the groups by their last notice.
+    """Sort notices by urgency. Notices about the same subject, such as a job or a node, stay together.
 
-    The order is: new problems of nodes, queues and the cluster; new problems of jobs; reminders; resolved problems.
+    The last notice about a subject decides how urgent the subject is. New problems of nodes, queues and the cluster
+    come first. Then come new problems of jobs, then reminders, and finally resolved problems.
     """
     subjects: dict[str, list[Notice]] = {}
     for notice in notices:
@@ -110,7 +111,7 @@ def _rank(notices: Sequence[Notice]) -> int:
 
 
 def _digest_lines(report: Mapping[str, Any], timezone: str) -> tuple[str, str]:
-    """Return title and text of a daily digest. `report`: the body of GET /v1/report."""
+    """Return the title and the text of a daily digest. `report` is the response of GET /v1/report."""
     counts = dict(report["counts"])
     running = counts.pop("running", 0)
     total = sum(counts.values())

@@ -31,8 +31,8 @@ NOTICE_S: Final = 0.5
 PAGERDUTY_NOTICES_MAX: Final = 100
 #: Replaces the secret of a channel in answers and errors.
 HIDDEN: Final = "(secret)"
-#: Matches the parts of a secret that are hidden even where the rest of the secret does not appear. Parts with fewer
-#: than 8 characters stay visible, because they may be ordinary words.
+#: Finds the long parts of a secret, such as a token in a URL. These are hidden too, because an answer may quote only a
+#: part of the secret. Parts with fewer than 8 characters stay visible, because they may be ordinary words.
 _SECRET_PARTS: Final = re.compile(r"[\w-]{8,}")
 #: At most this much is read from a file that contains a secret.
 SECRET_BYTES_MAX: Final = 16 * 1024
@@ -82,7 +82,7 @@ async def send(outbox: Outbox, channel: Channel, message: Message) -> str:
 async def _without_secret(channel: Channel, text: str) -> str:
     """Hide the secret of a channel in a text, and also long parts of the secret.
 
-    The secret is the URL or key in the channel's file. If the text has only the URL's host name, it stays visible.
+    The secret is the URL or key in the channel's file. A URL's host name is hidden only as part of the whole URL.
     """
     if channel.file:
         with suppress(OSError, ValueError):

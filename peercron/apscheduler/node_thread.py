@@ -33,14 +33,13 @@ KEPT: Final = timedelta(days=1)
 PAUSE_MAX: Final = timedelta(milliseconds=PAUSE_MS_MAX)
 #: Reason for the pause of a job that waits for its `start_date`.
 WAITS_FOR_START: Final = "its start_date has not come"
-#: A job that waits for its `start_date` is paused until this long before that date. The margin is needed because the
-#: cluster measures a pause from the arrival of the request. Without it, the pause would end slightly after
-#: `start_date`, and the job could miss its first slot. A run that starts within the margin does not call the function.
+#: A job that waits for its `start_date` is resumed this long before that date. The cluster measures a pause from
+#: the arrival of the request. So without this margin, the pause would end slightly after `start_date`, and the job
+#: could miss its first slot. A run for a slot before `start_date` does not call the function.
 PAUSE_MARGIN: Final = timedelta(seconds=10)
 #: When no job has changed for this long, the scheduler deletes jobs that will not run again.
 CLEANUP_S: Final = 3_600.0
-#: Pause before a failed request is sent again. Also the polling interval of threads that wait until the node can
-#: start or has started.
+#: Pause before a failed request is sent again. Threads that wait for the start of the node also poll at this interval.
 RETRY_S: Final = 0.3
 #: After this time, `stop` returns even if changes are not sent yet or the node still runs.
 STOP_S: Final = 45.0
@@ -105,7 +104,8 @@ class NodeThread:
             self._thread.join(STOP_S)
 
     def _run(self) -> None:
-        while gunicorn_processes.is_master():  # true also in a worker of Gunicorn that is not ready yet
+        # A new Gunicorn worker looks like the master until it is ready. Wait for that before starting the node.
+        while gunicorn_processes.is_master():
             if self._stopping.wait(RETRY_S):
                 return
         try:
@@ -151,7 +151,7 @@ class NodeThread:
                 self._changes = {job: definition} | self._changes  # retry it, unless the job has a newer change
             if self._stopping.is_set():
                 log.warning(
-                    "the scheduler stopped and lost %s that no node had taken: %s",
+                    "the scheduler stopped before it could send %s to the cluster: %s",
                     counted(len(self._changes), "job change"),
                     error,
                 )
@@ -168,7 +168,7 @@ class NodeThread:
 
 
 class _OutputPrinter:
-    """When a run of a scheduled function ends on a node of this program, prints the last 2 KiB of its output."""
+    """Prints the last 2 KiB of the output of each scheduled function that has run on a node of this program."""
 
     def __init__(self, node: NodeInThread) -> None:
         self._node, self._stopped = node, threading.Event()
@@ -210,7 +210,9 @@ class _OutputPrinter:
 
 
 def _pause_until_start(client: SyncClient, job: str, definition: Definition, row: JobView) -> None:
-    """Pause a job until its `start_date`, so that no earlier slot starts a run. `row`: the job in the cluster.
+    """Pause a job until its `start_date`, so that no earlier slot starts a run.
+
+    `row` is the job as the cluster has stored it.
 
     If the job had another `start_date` before, the pause for that date is replaced or ended. A job that was paused for
     any other reason stays paused.
@@ -230,12 +232,13 @@ def _now() -> datetime:
 
 
 def _delete_ended_jobs(client: SyncClient) -> None:
-    """Delete jobs that will not run again, if a scheduler has added them. APScheduler deletes such jobs, too."""
+    """Delete the jobs that a scheduler has added and that will not run again. APScheduler deletes such jobs, too."""
     with suppress(PeercronError):  # the next cleanup tries again
         now = _now()
         for job in client.jobs.list(owner=OWNER):
             end, last = job.get("params", {}).get(END), job["last"]
             has_run = "at" in job and last is not None and datetime.fromisoformat(last["decided_at"]) < now - KEPT
             is_over = has_run or (end is not None and datetime.fromisoformat(str(end)) < now)
-            if is_over and not job["running"] and not job["queued"]:  # deleting a job cancels its runs
+            # A job with running or queued runs is kept for now, because deleting it would cancel them.
+            if is_over and not job["running"] and not job["queued"]:
                 client.jobs.delete(job["key"])

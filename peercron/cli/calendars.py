@@ -46,7 +46,7 @@ Text after # is ignored. So is a name next to a date, as in 2026-12-25;Christmas
 @click.argument("file", type=click.File("rb"))
 @common()
 def set_calendar(name: str, file: IO[bytes]) -> None:
-    """Create or replace a calendar. The days come from FILE (-: standard input)."""
+    """Create or replace a calendar. The days come from FILE, or from standard input if FILE is -."""
     from peercron.calendar_files import parse_rules
 
     put_row(

@@ -12,8 +12,8 @@ from peercron.cli.options import options_of
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
-#: Command group -> where its names come from: the path to request, the key of the list in the response, and the field
-#: with the name.
+#: Says for each command group how to fetch the names for shell completion. Each value has the HTTP path,
+#: the key of the list in the response, and the field that holds the name.
 LISTS: Final = MappingProxyType(
     {
         "job": ("/v1/overview/jobs", "jobs", "key"),
@@ -35,12 +35,12 @@ NAMES_MAX: Final = 500
 
 
 def named(*names: str, **more: Any) -> Callable[[Command], Command]:
-    """Add an argument for a name. In the command groups of LISTS, the shell completes the name."""
+    """Declare an argument that names a job, a queue etc. The shell completes it if its command group is in LISTS."""
     return click.argument(*names, shell_complete=complete_name, **more)
 
 
 def complete_name(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Return the names that begin with `incomplete`, for the shell.
+    """Return the completions that the shell offers: the names of jobs, queues etc. that begin with `incomplete`.
 
     The list is empty if no node answers, or if the group of the command is not in LISTS.
     """

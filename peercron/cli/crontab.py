@@ -26,7 +26,7 @@ def crontab() -> None:
     """
 
 
-#: Result of a line -> how it is printed. Other results are printed as they are.
+#: The words to print for the result of converting a crontab line. A result that is not listed is printed as it is.
 _RESULT_TEXTS = {"differs": "imported with differences", "cannot": "not imported", "never": "not imported"}
 
 #: `crontab check` prints this warning if any job lacks background = "keep". The conversion sets that key for commands
@@ -49,7 +49,7 @@ def _file_options(command: Command) -> Command:
             "--tz",
             "timezone",
             metavar="ZONE",
-            help="Time zone of the lines to which no CRON_TZ applies.  [default: that of this machine]",
+            help="Time zone of the jobs, unless CRON_TZ in FILE sets one.  [default: that of this machine]",
         ),
         click.option(
             "--user",
@@ -108,7 +108,7 @@ def check(file: str, explain: bool, **about: Any) -> int:
 
 @crontab.command(
     "import",
-    epilog="Import FILE again after each change. A job keeps its name while its user and its command stay the same.",
+    epilog="Import FILE again after each change. A job keeps its name unless its user or its command changes.",
 )
 @_file_options
 @click.option(
@@ -118,7 +118,7 @@ def check(file: str, explain: bool, **about: Any) -> int:
     help="Apply the jobs to the cluster, and delete jobs whose lines are gone.  [default: print a jobs.toml]",
 )
 @click.option("--dry-run", is_flag=True, help="Only show what --apply would change.")
-@click.option("--paused", is_flag=True, help="Add new jobs paused. Resume them when cron no longer runs their lines.")
+@click.option("--paused", is_flag=True, help="Pause the new jobs. Resume them when cron no longer runs their lines.")
 @click.option(
     "--prune", is_flag=True, help="If FILE has no jobs left, delete the jobs of earlier imports.  [default: keep them]"
 )

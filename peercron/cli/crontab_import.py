@@ -34,7 +34,7 @@ class Import:
     file: str
     owner: str
     host_is_given: bool
-    #: Add new jobs paused.
+    #: Whether the jobs that this import creates start out paused.
     paused: bool
 
     def run(self, *, dry_run: bool, prune: bool, yes: bool) -> None:
@@ -66,8 +66,8 @@ class Import:
             _warn_of_background(jobs)
             jobs = [{key: value for key, value in job.items() if key != "background"} for job in jobs]
         document = {"version": 1, "owner": self.owner, "jobs": jobs}
-        # If a line is gone, its job is deleted. But a file without any job may have been emptied by mistake, so its old
-        # jobs are deleted only with --prune.
+        # If a line was removed from the crontab, the import deletes its job. But a crontab without any job may have
+        # been emptied by mistake. In that case the jobs of earlier imports are deleted only with --prune.
         prune = prune or bool(jobs)
         changes = plan_changes(self.options, document, prune=prune)
         self._print_changes(changes, adoption)
@@ -133,7 +133,7 @@ class Import:
         if not runs_as:  # a node of an older release
             return
         if self.crontab.user_is_unknown and jobs:
-            message = f"The jobs run as {runs_as}, like node {node['node']}. To choose another user: --user NAME"
+            message = f"The jobs run as {runs_as}, the user of node {node['node']}. To choose another user: --user NAME"
             print_message(self.options, message)
         others = sorted({job["user"] for job in jobs if job.get("user", runs_as) != runs_as})
         if others and runs_as != "root":

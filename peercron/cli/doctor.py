@@ -83,7 +83,9 @@ def _count(findings: list[Row]) -> str:
 
 
 def _check_members(options: Options, members: list[Row], asked: str) -> Iterable[tuple[Row | None, list[Finding]]]:
-    """Check all members at once. Returns a pair for each: the member's report, and this command's findings on it.
+    """Check all members in parallel. Returns (report, findings) for each member.
+
+    The report is what the member says about itself. The findings are the problems in reaching or asking the member.
 
     The report is None if the member has not sent one. It is also None for `asked`, the node that has already reported.
     """

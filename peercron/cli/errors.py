@@ -67,7 +67,10 @@ class Conflict(Refused):
 
 @contextmanager
 def conflict_advice(advice: str) -> Iterator[None]:
-    """Add this advice to a conflict that the block raises. Conflicts have too many causes for one entry in _ADVICE."""
+    """If the `with` block raises an error with the code `conflict`, add `advice` to that error.
+
+    _ADVICE has no entry for this code, because conflicts have too many different causes.
+    """
     try:
         yield
     except Refused as error:

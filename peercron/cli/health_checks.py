@@ -48,7 +48,7 @@ def _observers(row: Row) -> str:
 
 
 def summary_by_node(rows: list[Row], *, of_one_job: bool = False) -> dict[str, str]:
-    """Return node -> a text that lists its checks that do not pass, or "healthy" if all pass.
+    """Return a summary for each node: the checks that do not pass on that node, or "healthy" if all pass.
 
     With `of_one_job`, the texts leave out the name of the job.
 

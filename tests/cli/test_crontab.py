@@ -408,7 +408,7 @@ def test_new_jobs_can_be_added_paused(shell: Shell, tab: Path) -> None:
 @pytest.mark.parametrize(
     ("runs_as", "args", "warning"),
     [
-        ("root", (), "The jobs run as root, like node n1. To choose another user: --user NAME"),
+        ("root", (), "The jobs run as root, the user of node n1. To choose another user: --user NAME"),
         ("svc", ("--user", "ann"), "Node n1 runs as svc, so jobs with the user ann fail there."),
         ("root", ("--user", "ann"), ""),
         ("ann", ("--user", "ann"), ""),

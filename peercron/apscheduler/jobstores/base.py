@@ -8,4 +8,4 @@ class JobLookupError(KeyError):
 
 
 class ConflictingIdError(KeyError):
-    """Never raised: a job with the same id is replaced."""
+    """Never raised: if an id is already in use, `add_job` replaces the old job."""

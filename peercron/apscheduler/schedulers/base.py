@@ -35,12 +35,12 @@ TRIGGERS: Final[Mapping[str, type[BaseTrigger]]] = {
 }
 Function = TypeVar("Function", bound=Callable[..., object])
 UNDEFINED: Final[Any] = object()
-#: The `peers` of the node if the program gives none. The first process on this host starts a cluster of one node, and
-#: the nodes of further processes join it.
+#: Default of the node's argument `peers`. With this default, the first process on this host starts a cluster of one
+#: node, and the nodes of further processes join that cluster.
 PEERS: Final = "127.0.0.1:7400"
 #: Prefix of the keys in a dictionary of settings.
 PREFIX: Final = "apscheduler."
-#: A scheduler starts to drop ended jobs from its memory only when it has at least this many jobs.
+#: To save memory, a scheduler forgets jobs whose `run_date` has passed, but only if it has at least this many jobs.
 PRUNED_JOBS_MIN: Final = 1_000
 
 log = logging.getLogger("peercron.apscheduler")
@@ -115,7 +115,8 @@ class BaseScheduler:
     def start(self, paused: bool = False) -> None:
         """Start a node in the background, send it the jobs, and return at once.
 
-        By default, no node starts in tests and management commands of an application. `paused`: pause all jobs.
+        If `paused` is true, the jobs are sent as paused jobs. By default, no node starts in an application's tests or
+        management commands.
         """
         if self._thread is not None:
             raise SchedulerAlreadyRunningError("the scheduler is running already")
@@ -128,7 +129,7 @@ class BaseScheduler:
     def shutdown(self, wait: bool = True) -> None:
         """Stop the node. The jobs stay in the cluster, and other processes continue to run them.
 
-        Without `wait`, the node stops in the background. At exit, the program waits for the node.
+        If `wait` is false, the node stops in the background. At exit, the program waits until the node has stopped.
         """
         if self._thread is not None:
             self._thread.stop(wait=wait)
@@ -161,11 +162,13 @@ class BaseScheduler:
         replace_existing: bool = False,
         **trigger_args: object,
     ) -> Job:
-        """Add a job, before or after `start`. `func`: a function, or its name as "module:function".
+        """Add a job, before or after `start`. `func` is a function, or its name as "module:function".
 
-        A job with the same id is replaced, even if another process has added it, because all processes of an
-        application add the same jobs. Without `id`, the id is made from the function, its arguments and
-        the `run_date`. With `next_run_time=None`, the new job is paused. Any other `next_run_time` has no effect.
+        The job replaces any job with the same id, even one that another process has added. This is not an error,
+        because all processes of an application add the same jobs. The default `id` is derived from the function, its
+        arguments and `run_date`.
+
+        With `next_run_time=None`, the new job is paused. Any other `next_run_time` has no effect.
         """
         del jobstore, executor, replace_existing
         given: JobOptions = {
@@ -305,10 +308,11 @@ class BaseScheduler:
             self._thread.send(job.id, dict(job.definition))
 
     def _free_id(self, definition: Mapping[str, Any]) -> str:
-        """Return an unused id, derived from the function, its arguments and `run_date`, so all processes agree on it.
+        """Return an unused id for a job that was added without one.
 
-        Jobs with different arguments have different ids, so that they do not replace each other. The interval is not
-        part of the id. So if a new release of the application changes the interval, it replaces the existing job.
+        The id is derived from the function, its arguments and `run_date`. So all processes get the same id, and jobs
+        with different arguments do not replace each other. The interval is not part of the id. So if a new release of
+        the application changes a job's interval, the changed job replaces the old one.
         """
         text = definition["params"][PARAM]
         call = json.loads(text)

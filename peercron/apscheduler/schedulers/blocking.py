@@ -25,8 +25,8 @@ class BlockingScheduler(BaseScheduler):
         if enabled is None and not os.environ.get(VARIABLE) and "pytest" not in sys.modules:
             # By default, no node starts in a management command of Django or Flask, but this scheduler needs one.
             self._node_arguments["enabled"] = enabled = True
-        # If the scheduler is already running, keep the event, because the first `start` still waits for it. The call of
-        # `super().start` then raises an error.
+        # If `start` is called on a running scheduler, `super().start` raises an error. In that case `_ended` must not
+        # be replaced, because the earlier call of `start` is still waiting for it.
         if not self.running:
             self._ended = threading.Event()
         super().start(paused)

@@ -93,7 +93,9 @@ def _days(text: str) -> tuple[str, str]:
 
 
 def _weekdays(text: str) -> str:
-    """Return the weekdays of a field as names, because cron counts from Sunday and APScheduler counts from Monday.
+    """Convert the field `day_of_week` of APScheduler to names of weekdays.
+
+    Numbers cannot be passed on, because 0 is Monday in APScheduler but Sunday in cron.
 
     >>> _weekdays("sat-sun"), _weekdays("*/2"), _weekdays("0-4")
     ('sat,sun', 'mon,wed,fri,sun', 'mon-fri')

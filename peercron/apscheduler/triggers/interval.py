@@ -10,7 +10,8 @@ from peercron.apscheduler.triggers.base import BaseTrigger, Time, Zone, optional
 class IntervalTrigger(BaseTrigger):
     """Runs a job at a fixed interval.
 
-    Unlike in APScheduler, the times do not depend on the start of the program, so all processes have the same times.
+    APScheduler counts the intervals from the start of the program. This trigger does not, so all processes agree on
+    when the job runs.
     """
 
     def __init__(

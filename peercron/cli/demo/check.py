@@ -85,7 +85,10 @@ class LedgerCheck:
     def leave_out_changed(
         self, jobs: Sequence[SampleJob], before: Mapping[str, Any], now: Mapping[str, Any]
     ) -> list[SampleJob]:
-        """Return the sample jobs that are unchanged, and record the others. `before` and `now`: job key -> job."""
+        """Return the sample jobs that are unchanged. Record which jobs the user has changed, removed or added.
+
+        `before` and `now` hold the cluster's jobs by key, at the start and at the end of the demo.
+        """
         for job in jobs:
             old, new = before[job.key], now.get(job.key)
             if new is None:

@@ -32,7 +32,7 @@ from peercron.version import __version__
 START_S = 60.0
 #: A killed node restarts after this time, or earlier if the demo ends soon.
 DOWN_S = 8.0
-#: When the demo ends, active runs have this time to finish.
+#: At its end, the demo waits up to this long for active runs to finish.
 FINISH_S = 20.0
 #: Pause between two updates of the output.
 UPDATE_S = 0.2
@@ -118,7 +118,10 @@ class Scenario:
         self._print(f"{status['leader']} leads term {status['term']}, {took_s:.1f} s after the start")
 
     def _sample_jobs(self) -> list[SampleJob]:
-        """Return the sample jobs. If possible, the job `fetch` calls a follower, because the leader may be killed."""
+        """Return the sample jobs.
+
+        The job `fetch` sends its HTTP request to a follower if there is one, because the leader may be killed.
+        """
         leader = self._status()["leader"]
         target = next((node for node in self.demo_nodes if node.name != leader), self.demo_nodes[0])
         at_ms = (self.clock.wall_ms() + AT_AHEAD_MS) // 1_000 * 1_000

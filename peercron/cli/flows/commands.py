@@ -29,7 +29,7 @@ from peercron.units import counted
 
 
 def _not_empty(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
-    """Refuse an empty value instead of treating it as an omitted option. It often comes from an unset variable."""
+    """Refuse an empty value, which often comes from an unset shell variable. It must not count as an omitted option."""
     if value is not None and not value.strip():
         raise click.BadParameter("must not be empty", ctx, param)
     return value
@@ -211,7 +211,10 @@ def retry(name: str, slot: str | None, start: str | None, dry_run: bool) -> None
 
 
 def _step_named(row: Row, name: str) -> str:
-    """Return `name` with its namespace added, if it has none and matches exactly one step. Otherwise return `name`."""
+    """Add the namespace to the name of a step, if the user has left it out.
+
+    Returns `name` unchanged unless it matches exactly one step of the flow.
+    """
     names = [short_name(step["job"]) for step in row["steps"]]
     alike = [each for each in names if each.rpartition("/")[2] == name]
     return alike[0] if name not in names and len(alike) == 1 else name

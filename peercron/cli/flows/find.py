@@ -22,9 +22,10 @@ SLOTS_NAMED = 5
 
 
 def find_flow(options: Options, name: str, slot: str | None, *, state: str = "") -> Row:
-    """Return the flow of a job for a slot. Without a slot: the job's newest flow. Raises Refused if there is none.
+    """Return a job's flow for `slot`, or its newest flow if `slot` is None. Raises Refused if there is no such flow.
 
-    `name`: name of the job, or the id of the flow. `state`: consider only flows in these states; ignored for an id.
+    `name` is the name of a job, or the id of a flow. `state` limits the search to flows in these comma-separated
+    states. It is ignored if `name` is an id.
     """
     if _ID.fullmatch(name) and slot is None:
         row: Row = options.get(flow_path(name))

@@ -15,7 +15,7 @@ from peercron.units import counted
 
 #: Without --since, the report starts at this hour of yesterday.
 EVENING = 18
-#: Title of the column with the commands that solve a problem. Its texts are never cut, because users copy the commands.
+#: Title of the column that suggests a command for each problem. This column is never truncated, because users copy it.
 REPAIR = "TO REPAIR IT"
 
 
