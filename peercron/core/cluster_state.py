@@ -31,7 +31,7 @@ from peercron.core.model.tokens import Token
 
 #: Kinds of events that the history file keeps, because they can explain what happened to runs.
 INCIDENT_KINDS: Final = frozenset({"member", "cluster"})
-#: Kind, namespace and name of a resource whose changes clients wait for.
+#: (kind, namespace, name) of a resource, such as a lock or a key. Clients can wait for a resource to change.
 Resource = tuple[str, str, str]
 
 
@@ -89,7 +89,7 @@ class ClusterState:
     recoveries: int = 0
     #: The feature level in force, which all members support; see `feature_level`. It never falls.
     level: int = 1
-    #: Index of the last change to the members: to the Raft configuration, a session, or whether a member is drained.
+    #: Index at which the members last changed. This covers the Raft configuration, sessions and draining.
     roster_revision: int = 0
     #: Member id -> `Proposal.seq` -> result, in the member's last session. Retries get the result from here, even after
     #: the session has expired.
@@ -122,10 +122,11 @@ class ClusterState:
     leases: dict[int, Lease] = field(default_factory=Table)
     #: Client session -> ids of the leases that end with it (absent: none). The inner dict is an ordered set.
     client_leases: dict[int, dict[int, int]] = field(default_factory=dict)
-    #: Job uid -> which node owns which slices, for the jobs whose nodes start the runs without the leader (mode slice).
-    #: Kept as long as the job's ledger.
+    #: Job uid -> assignment of the job's time slices to nodes (mode slice). Only jobs that run without the leader have
+    #: a row. The row is kept as long as the job's ledger.
     slices: dict[str, Slices] = field(default_factory=dict)
-    #: Job uid -> node name -> instant up to which the node's slots are recorded (absent: no slot is recorded).
+    #: Job uid -> node name -> time. The node has reported the outcomes of its slots up to this time (absent: it has
+    #: reported none).
     slices_through: dict[str, dict[str, int]] = field(default_factory=dict)
     #: Sequence number -> change, for the newest changes of the shared state. The numbers are consecutive, and the
     #: newest is `change_count - 1`.
@@ -143,7 +144,7 @@ class ClusterState:
     #: Job uid -> (check, member id of the checked node, member id of the observer) -> result. A result is dropped when
     #: the session of its observer expires.
     health: dict[str, dict[tuple[str, str, str], Opinion]] = field(default_factory=dict)
-    #: Topic -> uid of a job that listens to the topic -> revision of the job. See `queries.jobs_by_topic`.
+    #: The jobs that listen to each topic: topic -> job uid -> job revision. See `queries.jobs_by_topic`.
     listening: dict[str, dict[str, int]] = field(default_factory=dict)
     #: Index of the last command that may have changed the health checks or the probe of a job.
     watch_revision: int = 0
@@ -155,8 +156,8 @@ class ClusterState:
     wellness: dict[str, Wellness] = field(default_factory=dict)
     #: Job key -> uids of its downstream jobs (absent: none). See `model.dependencies`.
     followers: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    #: Job uid -> key of an upstream job -> the last outcome of that job. When all its upstream jobs have an outcome,
-    #: the job is run or skipped, and its row is removed.
+    #: The outcomes that downstream jobs have collected: downstream job uid -> upstream job key -> last outcome. Once a
+    #: downstream job has an outcome from each upstream job, it is run or skipped, and its row is removed.
     joins: dict[str, dict[str, Heard]] = field(default_factory=dict)
     #: Pool -> how many live attempts its jobs can have in total. See `queries.capacity`.
     pools: dict[str, int] = field(default_factory=dict)
@@ -182,8 +183,8 @@ class ClusterState:
     last_place: int = 0
     #: Token -> delivery. A client's delivery ends with its lease, whose id is the token. A run's delivery has no lease.
     deliveries: dict[int, Delivery] = field(default_factory=dict)
-    #: "namespace/name" -> unique key -> id of the removed item that had it. Only the last keys of each queue are kept,
-    #: oldest first.
+    #: The unique keys of items that have left their queue: "namespace/name" -> unique key -> item id. Only the last
+    #: keys of each queue are kept, oldest first.
     done_keys: dict[str, dict[str, int]] = field(default_factory=dict)
 
     #: "namespace/name" -> lock, if it is held, waited for, or in its lock delay.
@@ -194,13 +195,13 @@ class ClusterState:
     lock_waiters: dict[str, dict[int, Waiter]] = field(default_factory=dict)
     #: Lock -> request id (`Claim.request`) -> id of the request's grant or waiter. Lost grants are not included.
     lock_requests: dict[str, dict[str, int]] = field(default_factory=dict)
-    #: Owner or run (`Claim.owner_or_run`) -> id of each of its grants and waiters -> lock. Lost grants are not
-    #: included.
+    #: The locks that each owner or run holds or waits for: `Claim.owner_or_run` -> grant id or waiter id -> lock. Lost
+    #: grants are not included.
     lock_owners: dict[str, dict[int, str]] = field(default_factory=dict)
     #: Number of waiters of all locks.
     lock_waiting: int = 0
-    #: Job uid -> member id -> last result of the probe of the job's trigger: 1 passing, 0 failing. Only a file probe
-    #: has a result for each member. Any other probe has one result, with the member id "".
+    #: The last results of probe triggers: job uid -> member id -> 1 (passing) or 0 (failing). Only a file probe has a
+    #: result for each member. Any other probe has one result, with the member id "".
     edges: dict[str, dict[str, int]] = field(default_factory=dict)
 
     #: Member id -> Python classes that the member has reported as missing since its session began (absent: none). See
@@ -230,8 +231,8 @@ class ClusterState:
     live_flows: dict[str, tuple[str, ...]] = field(default_factory=dict)
     #: Job uid -> the last ended flows that began with this job, packed, oldest first (absent: none).
     ended_flows: dict[str, tuple[bytes, ...]] = field(default_factory=Table)
-    #: Member id -> run id -> index at which the run began to wait for room on the member (absent: no run waits). A run
-    #: can wait for several members. See `apply.node_capacity_queues`.
+    #: The runs that wait for room on each member: member id -> run id -> index at which the wait began (absent: no run
+    #: waits). A run can wait for several members. See `apply.node_capacity_queues`.
     room_queues: dict[str, dict[str, int]] = field(default_factory=dict)
 
     #: Problem id -> open problem. See `apply.alerts.problems.problem_id`.
@@ -252,12 +253,12 @@ class ClusterState:
     changed_queues: dict[str, None] | None = field(
         default=None, compare=False, repr=False, metadata={"transient": True}
     )
-    #: Transient: "namespace/name" -> index of its items; see `queries.queue_item_runs.queue_index`.
+    #: Transient: "namespace/name" -> lookup tables for the queue's items; see `queries.queue_item_runs.queue_index`.
     queue_indexes: dict[str, QueueIndex] = field(
         default_factory=dict, compare=False, repr=False, metadata={"transient": True}
     )
-    #: Transient: the state that the state machine has decoded from `staged`. None: no AdoptSnapshot is being applied,
-    #: or the parts hold no valid state.
+    #: Transient: the snapshot that is being restored. The state machine decodes it from the parts in `staged`.
+    #: None: no AdoptSnapshot is being applied, or the parts form no valid snapshot.
     staged_state: ClusterState | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
     #: Transient: numbers of live attempts, for example of a job or a pool; see `queries.capacity.count_all`.
     #: None: not counted yet.
@@ -268,8 +269,8 @@ class ClusterState:
     key_orders: dict[str, KeyOrder] = field(
         default_factory=dict, compare=False, repr=False, metadata={"transient": True}
     )
-    #: Transient: client session -> id of each of its lock waiters -> key of the lock. Computed when needed. None: not
-    #: computed yet.
+    #: Transient: the locks that each client waits for, as client session -> waiter id -> lock key. Computed when
+    #: needed. None: not computed yet.
     client_waiters: dict[int, dict[int, str]] | None = field(
         default=None, compare=False, repr=False, metadata={"transient": True}
     )

@@ -30,7 +30,7 @@ SHARED_LEVEL = 3
 def held_up(state: ClusterState, job: Job, run: Run) -> str:
     """Return why the run must wait, or "" if it needs nothing but a free node.
 
-    If shards do the work of the run, the run needs no attempt itself, and only waits for jitter or a retry pause.
+    A run that is split into shards waits only for jitter or a retry pause, because the attempts belong to its shards.
     """
     hurdles = (start_delay,) if is_shared(job, run) else HURDLES
     return next(filter(None, (hurdle(state, job, run) for hurdle in hurdles)), "")

@@ -228,7 +228,8 @@ def _is_released(state: ClusterState, run: Run, attempt: Attempt) -> bool:
 def _retry(state: ClusterState, run: Run, *, released: bool) -> None:
     """After a lost attempt, end the run or queue it for another attempt.
 
-    `released`: the attempt had passed its barrier, so it counts as started even if its node reported no start.
+    `released`: True if the attempt waited at a barrier that has opened. The attempt then counts as started, even if its
+    node reported no start.
     """
     lost, definition = run.attempts[-1], run.definition
     assert definition is not None, "a run has a definition from its first attempt on"
@@ -251,8 +252,8 @@ def _queue_lost_shard(state: ClusterState, shard: Run, definition: Definition) -
     """Queue a lost shard of a parallel run for another attempt.
 
     If `substitute` names another node, the shard moves there. Otherwise the shard stays on its node. If that node is
-    offline, the shard waits for it until the job's remaining retry pauses have passed. If the node is still offline
-    then, `settle` ends the shard as lost.
+    offline, the shard waits for it, at most as long as all its remaining retry pauses together. If the node is still
+    offline then, `settle` ends the shard as lost.
     """
     pause_ms = retries.pause_after_loss_ms(shard, state.level)
     member = state.members.get(shard.member)

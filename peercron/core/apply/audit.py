@@ -59,7 +59,8 @@ def apply_for(state: ClusterState, by: str, command: Command, change: Callable[[
     events.actor = by
     verdict = change()
     events.actor = ""
-    if type(verdict) is Done and state.index != index:  # a repeated request changes nothing
+    # A repeated request leaves the index unchanged, and must not get a second audit entry.
+    if type(verdict) is Done and state.index != index:
         what, name = change_of(command)
         events.audit.add(state.index, state.now_ms, what, name, by, is_data=type(command) in DATA_CHANGES)
         state.notify("event", "", "")

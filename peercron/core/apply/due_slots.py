@@ -21,9 +21,9 @@ from peercron.core.queries.misfire_and_overlap import Gap, misses
 from peercron.core.reasons import coded
 
 NO_LEADER = coded("no_leader")
-#: If very many slots are due at once, the older ones share one ledger entry. From this feature level on, the entry says
-#: whether the job or the cluster was paused when these slots were due. At older levels, it says which of the two is
-#: paused when the entry is written.
+#: If very many slots are due at once, the older ones share one ledger entry. If they fell into a pause, the entry
+#: names what was paused: the job or the cluster. From this feature level on, it names the pause at the time of the
+#: slots. At older levels, it names the pause at the time when the entry is written.
 PAUSES_LEVEL = 3
 
 
@@ -81,8 +81,8 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
             _record(state, job, slot_ms, *_outcome_without_run(command, slot_ms, why))
     chosen = [slot_ms for slot_ms, why in zip(due, missed, strict=True) if not why]
     if due and not (chosen or cursor.gap_fired or command.later) and due[-1] <= command.leaderless_through_ms:
-        # The cluster had no leader when these slots were due, so the ledger records them as skipped. None of them runs
-        # late, so open a problem to tell people that the job has not run.
+        # The cluster had no leader when these slots were due, so the ledger records them as skipped. The misfire policy
+        # allowed no late run for any of them, so open a problem to tell people that the job has not run.
         run_id = ledger.run_id_of_slot(job.uid, due[-1])
         note_missed_slot(state, job.uid, run_id, _outcome_without_run(command, due[-1], missed[-1])[1])
     state.cursors[job.uid] = _moved(cursor, command, walked=len(due), fired=len(chosen))
@@ -92,8 +92,8 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
 def _moved(cursor: Cursor, command: Fire, *, walked: int, fired: int) -> Cursor:
     """Return the cursor, moved past the slots of this command.
 
-    If the due slots do not fit into one Fire command, several follow each other. Until the last one is applied, the
-    cursor also counts the slots that the misfire policy has decided.
+    If too many slots are due for one Fire command, the leader proposes several commands. Between these commands, the
+    cursor also stores how many slots the misfire policy has decided so far, and how many of them it allowed to run.
     """
     return Cursor(
         after_ms=command.through_ms,

@@ -43,9 +43,9 @@ def drop_results_of_session(state: ClusterState, member_id: str) -> None:
 
 
 def drop_passing_results_of_member(state: ClusterState, member_id: str) -> None:
-    """After a member has restarted, drop its passing health check results and all its results of trigger probes.
+    """After a member has restarted, drop results that it reported about itself.
 
-    This applies only to results that the member reported about itself.
+    This drops the results of passing health checks, and all results of trigger probes.
 
     The member's services may not be running again yet, so it must pass its health checks again. Failed checks stay
     failed until the member reports a new result, so that the member does not count as healthy too early.

@@ -46,8 +46,9 @@ def stage_payload(state: ClusterState, command: StagePayload) -> Verdict:
 
 
 def take_payload(state: ClusterState, command: CallHook) -> Payload | Refused | None:
-    """Return the whole payload of a webhook call, with the parts that were uploaded before, and make room for it.
+    """Return the whole payload of a webhook call, including the parts that were uploaded before.
 
+    Drops abandoned uploads and old payloads if the state has too little room for the new one.
     Returns None if the call has no payload, and a refusal if the payload is invalid or does not fit.
     """
     payload, upload = command.payload, state.payload_uploads.get(command.upload)

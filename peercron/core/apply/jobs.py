@@ -301,7 +301,7 @@ def _set_paused(state: ClusterState, job: Job, paused: bool) -> None:
     )
     if not paused:
         # Slots up to the end of the pause are skipped, even if they are decided later. The pause ends now, or at its
-        # planned end if that has passed, for example because there was no leader to resume the job in time.
+        # planned end if that is earlier. The planned end can be in the past if no leader resumed the job in time.
         cursor, end_ms = state.cursors[job.uid], min(state.now_ms, job.pause_end_ms or state.now_ms)
         state.cursors[job.uid] = replace(cursor, paused_through_ms=end_ms)
     state.touch(job.uid)

@@ -35,7 +35,7 @@ def unindex_triggers(state: ClusterState, job: Job) -> None:
 
 
 def too_many_listeners(state: ClusterState, definitions: Collection[Definition]) -> str:
-    """Return why there is no room for these jobs in the index, or "" if they fit."""
+    """Return an error if these definitions would give a topic too many listening jobs, otherwise ""."""
     new = Counter(
         topic
         for each in definitions

@@ -60,7 +60,7 @@ def record_slot(
 ) -> None:
     """Record a slot that got no run: skipped or missed, with the reason.
 
-    `flow`: id of the flow to which the slot belongs. Three other values stand for a slot that belongs to no flow:
+    `flow`: id of the slot's flow. If the slot has no flow, pass one of these values:
 
     - "": the downstream jobs are notified of the outcome, unless `manual` is set.
     - None: this function does not notify the downstream jobs.
@@ -122,7 +122,7 @@ def entries_kept(state: ClusterState) -> int:
 
 
 def drop_oldest_deleted_jobs(state: ClusterState) -> None:
-    """Drop the history of the oldest deleted jobs beyond DELETED_JOBS_KEPT.
+    """If more than DELETED_JOBS_KEPT deleted jobs still have a history, drop the histories of the oldest ones.
 
     The history of a deleted job is kept as long as the job still has live runs.
     """

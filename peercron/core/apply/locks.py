@@ -66,8 +66,8 @@ def acquire_lock(state: ClusterState, command: AcquireLock) -> Verdict:
 def _acquire_again(state: ClusterState, command: AcquireLock, key: str, known: int) -> Verdict:
     """Answer an AcquireLock whose claim already has a grant or a waiter.
 
-    Unless the command is refused, the grant or waiter belongs to this command from now on: `served` is set to its
-    index. So a ForsakeLock for an earlier AcquireLock no longer has an effect.
+    Unless the command is refused, it stores its own index in the `served` field of the grant or waiter. A ForsakeLock
+    must name this index. So a late ForsakeLock for an earlier AcquireLock cannot remove the grant or waiter.
     """
     waiter = state.lock_waiters.get(key, {}).get(known)
     present = waiter or state.lock_grants[key][known]
@@ -313,7 +313,7 @@ def _has_token(state: ClusterState, key: str) -> bool:
     """Return whether the current command can grant the lock to a waiter. If not, the planner proposes a GrantLock.
 
     The index of the command becomes the fencing token of the grant. So a command can make only one grant. From
-    DISTINCT_LEVEL on, it can make none if its index is already the id of a lease or of a waiter for this lock.
+    DISTINCT_LEVEL on, the index must also be unused: neither a lease nor a waiter for this lock may have it as its id.
     """
     if state.level >= DISTINCT_LEVEL and (state.index in state.leases or state.index in state.lock_waiters[key]):
         return False
@@ -376,7 +376,7 @@ def _drop_lease_of(state: ClusterState, token: int, grant: Grant) -> None:
     """Remove the lease of a grant, if it has one.
 
     A lock that is held until an attempt ends has no lease. But the command that granted this lock may also have written
-    a key with a lifetime. The lease of the key then has the same id, and must stay.
+    a key with a lifetime. The id of the key's lease then equals the grant's token, and that lease must stay.
     """
     if grant.claim.ttl_ms or grant.claim.client or state.level < DISTINCT_LEVEL:
         drop_lease(state, token)

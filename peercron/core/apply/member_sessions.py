@@ -100,7 +100,7 @@ def expire_session(state: ClusterState, command: ExpireSession) -> Verdict:
 def _release_all(state: ClusterState, member_id: str, reason: str) -> None:
     """Release everything that the member held in a session that has ended."""
     remove_candidate_everywhere(state, member_id)
-    # The member may return with other Python modules, and then have the job classes that it lacked.
+    # Forget which job classes the member lacked, because they may be installed by the time it comes back.
     state.lacking.pop(member_id, None)
     drop_waiters_of_member(state, member_id)  # before any lock is released, so that none of these waiters gets one
     for run_id in tuple(state.live_attempts.get(member_id, ())):

@@ -89,7 +89,7 @@ def note_undrained(state: ClusterState, member_id: str) -> None:
 
 
 def fail_back(state: ClusterState, command: FailBack) -> Verdict:
-    """Move a standby job to the first eligible node in its order, from its next run on. Returns the node's name."""
+    """Make the first eligible node in a standby job's order do the job's future runs. Returns the node's name."""
     uid = state.job_uids.get(command.key)
     if uid is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_job", command.key)

@@ -20,7 +20,7 @@ from peercron.core.reasons import shortened
 
 
 def barrier_is_due(state: ClusterState, run: Run) -> bool:
-    """Return whether the timeout has expired for the barrier at which the run's shards wait (mode parallel, `sync`)."""
+    """Return whether the run's shards have waited at their barrier until its timeout (mode parallel with `sync`)."""
     return not run.parent and not run.opened_ms and 0 < run.barrier_by_ms <= state.now_ms and run.id in state.runs
 
 
@@ -41,7 +41,7 @@ def _is_simple(job: Job, run: Run) -> bool:
 
 
 def place_run(state: ClusterState, command: PlaceRun) -> Verdict:
-    """Start a run that can start now, or update its places in queues and the reason why it waits.
+    """Start the run if it can start now. Otherwise update why it waits, and in which queues.
 
     If all nodes that could do the work have refused the run, the run fails.
     """

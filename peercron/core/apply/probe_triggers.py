@@ -1,5 +1,6 @@
-"""Triggers that probe a file or an endpoint. They start a job when the result changes to the one that the job waits
-for.
+"""Triggers that probe a file or an endpoint.
+
+A trigger waits for one result, passing or failing. It starts its job each time that the probe changes to this result.
 """
 
 from __future__ import annotations
@@ -15,8 +16,9 @@ from peercron.core.reasons import coded
 
 
 def note_probe(state: ClusterState, job: Job, observer: str) -> None:
-    """Start the job if the result of its probe has just changed to the one that the job waits for. The very first
-    result is only recorded, and never starts the job.
+    """Record the result of the job's probe, and start the job if the result has just changed to `trigger.well`.
+
+    The very first result is only recorded, and never starts the job.
 
     A file probe has a separate result on each node. For other probes, the majority of the nodes decides. The last
     result is kept across sessions and leaders, so that a change is noticed even if nodes come and go.

@@ -173,11 +173,12 @@ def settle_item(state: ClusterState, token: int, reason: str, *, done: bool) -> 
 def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason: str) -> None:
     """Settle the queue item of a run that has just ended.
 
-    In mode queue, the item was created for this run. The item becomes a dead letter if a node had received it and the
-    run neither succeeded nor was cancelled. Otherwise the item is deleted.
+    There are two cases:
 
-    If the item was in the queue before the run was created, it is deleted after a success. After any other outcome,
-    `return_items` returns it to the queue.
+    - The item was created for the run (mode queue). It becomes a dead letter if a node had received it and the run
+      neither succeeded nor was cancelled. Otherwise it is deleted.
+    - The run was created for the item. The item is deleted after a success. After any other outcome, `return_items`
+      returns it to the queue.
     """
     delivery = state.deliveries.get(run.delivery)
     if not run.posted:

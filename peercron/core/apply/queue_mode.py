@@ -3,7 +3,7 @@
     admit ─▶ QUEUED, its item in the queue ─▶ RUNNING, received by a node of the job ─▶ done: ended_runs and ledger
                   │        ▲                         │
                   │        └── returned ─────────────┤
-                  │                                  └─ max_attempts reached: a dead letter, and failed
+                  │                                  └─ max_attempts reached: run fails, item becomes a dead letter
                   └─▶ received by a consumer outside the job, which acks it (done) or returns it
 
 The item's unique key is the run's id, so each slot has one item and one outcome. One command creates the run and its

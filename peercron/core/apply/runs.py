@@ -71,8 +71,9 @@ def admit(
 ) -> bool:
     """Apply the overlap policy to a slot. Returns True if the slot gets a run, or False if it is recorded as skipped.
 
-    `granting`: whether the current command may start the new run. A command can start only one attempt. So pass False
-    if the command may still have to start another run; a later command then starts the new run. `flow`: see `enqueue`.
+    `granting`: whether the current command may start the new run. Pass False if the command may need to start another
+    run, because a command can start only one attempt. A later command then starts the new run.
+    `flow`: see `enqueue`.
     """
     assert run_id not in state.runs, "a slot gets at most one run"
     policy = job.definition.flow.overlap if flow is None and state.level >= ledger.FLOWS_LEVEL else None
@@ -298,8 +299,9 @@ def place(state: ClusterState, run: Run) -> None:
 
 
 def use_room(state: ClusterState, member_id: str) -> None:
-    """Try to start the first runs that wait for room on this member, until one starts. Call this after the current
-    command has made room there.
+    """Start at most one of the runs that wait for room on this member. Tries the first ROOM_TRIES_MAX runs, in order.
+
+    Call this after the current command has made room on the member.
     """
     for run_id in tuple(islice(state.room_queues.get(member_id, ()), ROOM_TRIES_MAX)):
         if state.last_token == state.index or not room_on(state, member_id):
@@ -388,8 +390,9 @@ def settle(state: ClusterState, run: Run) -> None:
 
 
 def advance(state: ClusterState, job_uid: str) -> None:
-    """Carry out the actions that are due for the job's runs with shards. Then start the job's next run if nothing holds
-    it up.
+    """Start the job's next run if nothing holds it up.
+
+    Before that, call `settle` for each run of the job that has begun and is split into shards.
     """
     for run in live_runs(state, job_uid):
         if run.state is RunState.RUNNING and run.live_attempt is None:

@@ -1,6 +1,6 @@
-"""Shards: a run on several nodes has a shard for each of them.
+"""Shards: a run that uses several nodes has one shard per node.
 
-`placement.shard_actions` decides what is due for the shards.
+`placement.shard_actions` decides what happens to the shards next.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ def create_shards(state: ClusterState, job: Job, run: Run, candidates: Sequence[
     if not members:
         return False
     if definition.sync and state.level >= ROOM_LEVEL:
-        # Runs with `sync` all occupy their nodes in the order of the node ids, so that two runs cannot deadlock on full
-        # nodes. See `shard_before`.
+        # Every run with `sync` places its shards in the order of the member ids. Otherwise two runs could deadlock on
+        # full nodes. See `shard_before`.
         members.sort(key=lambda member: member.info.id)
     parent = _begin(state, run, job, shards=len(members))
     for n, member in enumerate(members):

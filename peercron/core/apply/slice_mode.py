@@ -58,7 +58,7 @@ def arrange_slices(state: ClusterState, command: ArrangeSlices) -> Verdict:
 
 
 def rename(state: ClusterState, names: Mapping[str, str]) -> None:
-    """Rename nodes in the assignments (old name -> new name), so that they keep their slices.
+    """Let renamed nodes keep their time slices. `names` maps each old name to the new name.
 
     Jobs with an explicit `nodes` list are not changed, because a name in that list refers to whichever node has this
     name now.

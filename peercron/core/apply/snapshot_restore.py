@@ -35,8 +35,8 @@ from peercron.core.model.snapshot_restore import Stage
 from peercron.core.reasons import CODES_LEVEL, coded
 from peercron.units import counted
 
-#: Counters that never decrease. After a restore, each is at least the larger of its value before the restore and its
-#: value in the snapshot.
+#: Counters that never decrease. A restore compares the cluster's value with the snapshot's value, and sets the counter
+#: at least to the larger one.
 GROWING: Final = frozenset({"index", "now_ms", "last_token", "generation"})
 #: Fields that the snapshot does not replace: the counters above, and what belongs to the running cluster.
 KEPT: Final = GROWING | frozenset({
@@ -50,12 +50,12 @@ KEPT: Final = GROWING | frozenset({
     "staged_files",  # Job files that their senders may still be uploading.
     "health", "edges",  # The results of health checks and probes; a restore clears them.
     "watch_revision",  # The last change of the health checks and probes.
-    "tokens",  # Access tokens. If the cluster has none, it takes those of the snapshot.
+    "tokens",  # Access tokens. The snapshot's tokens are restored only if the cluster has no tokens.
 })  # fmt: skip
 DIGEST_BYTES: Final = 32
 LOST: Final = coded("restored_over")
-#: From this feature level on, a restore marks only the snapshot's live attempts as lost. At older levels, it can also
-#: mark the new attempts that it starts to replace them.
+#: A restore marks the snapshot's live attempts as lost, which can start retries. Below this feature level, the restore
+#: may mark these retries as lost too. From this level on, it does not.
 LOST_ONCE_LEVEL: Final = 3
 ENDING: Final = coded("ended_for_restore")
 
@@ -239,7 +239,7 @@ def _occupied(state: ClusterState, restore_id: str, *, force: bool) -> Refused |
         # Perhaps the sender does not know yet that this restore has already succeeded.
         return refuse(state.index, Refusal.CONFLICT, "restored_before")
     has = {"job": len(state.jobs), "run": len(state.runs) + len_of(state.ended_runs), "key": state.key_count}
-    # Members of release 0.2.0 write "1 jobs", and all members must store the same text.
+    # Below CODES_LEVEL, keep the wrong plural of release 0.2.0 ("1 jobs"): all members must store the same text.
     as_0_2 = state.level < CODES_LEVEL
     counts = " and ".join([f"{n} {noun}s" if as_0_2 else counted(n, noun) for noun, n in has.items() if n])
     if not counts:

@@ -41,7 +41,7 @@ def set_channel(state: ClusterState, command: SetChannel) -> Verdict:
     if command.quiet and quiet_minutes(command.quiet) is None:
         return refuse(state.index, Refusal.INVALID, "invalid_time_of_day", "quiet", "22:00-07:00")
     known = state.channels.get(name, Channel(command.kind, told=state.index))
-    # After a change of the daily digest's time or time zone, a digest that was due before now is not sent any more.
+    # If the daily digest gets another time or time zone, skip any digest that is already due.
     is_same = (known.digest, known.timezone) == (command.digest, command.timezone)
     state.channels[name] = replace(
         known,
@@ -57,7 +57,7 @@ def set_channel(state: ClusterState, command: SetChannel) -> Verdict:
 
 
 def delete_channel(state: ClusterState, command: DeleteChannel) -> Verdict:
-    """Delete a channel. The command is refused while a job uses the channel, or while it gets alerts about the cluster
+    """Delete a channel. The command is refused while the channel is in use, by a job or for alerts about the cluster
     itself.
     """
     name = command.name

@@ -208,7 +208,8 @@ def _add_notices(state: ClusterState, kind: NoticeKind, problem: Problem, channe
                 state.channels[name] = replace(channel, dropped=channel.dropped + 1)
             continue
         waiting = state.notices.setdefault(name, {})
-        number = max(channel.told, next(reversed(waiting), 0)) + 1  # numbers of withdrawn notices are not used again
+        # `channel.told` is the highest number of a sent or discarded notice. A new notice must not reuse such a number.
+        number = max(channel.told, next(reversed(waiting), 0)) + 1
         waiting[number] = Notice(kind, problem, state.now_ms)
 
 

@@ -64,7 +64,7 @@ def _close_flows(state: ClusterState, touched: dict[str, None]) -> None:
 
 
 def _pass_on(state: ClusterState, end: End, events: Counter[str]) -> None:
-    """Pass the end of a step on to the steps after it, and to jobs that wait for several flows."""
+    """Pass a step's outcome to the next steps of its flow, and to downstream jobs that wait for several flows."""
     flow = state.flows[end.flow]
     for uid in state.followers.get(end.job_key, ()):
         job = state.jobs[uid]
@@ -79,8 +79,8 @@ def _apply_new_order(
 ) -> None:
     """In each live flow, call `start_step` for the jobs whose dependencies have changed (`rewired`).
 
-    Jobs that already have a step in the flow are left out. The cost depends on the live flows, not on the number of
-    jobs that have changed.
+    Jobs that already have a step in the flow are left out. The loop goes over the live flows, so it takes no longer if
+    `rewired` is large.
     """
     for flow in tuple(state.flows.values()):
         steps = state.flow_steps[flow.id]
@@ -92,7 +92,7 @@ def _apply_new_order(
 
 
 def start_step(state: ClusterState, flow: Flow, job: Job, events: Counter[str]) -> None:
-    """Run a step of a flow, record why it does not run, or let it wait for the steps before it."""
+    """Run a step of a flow, or record why it is skipped. Does nothing while the step must wait for earlier steps."""
     steps, require = state.flow_steps[flow.id], job.definition.require
     upstreams, step = awaited(state, flow.job_key, job.key), steps.get(job.key)
     before = {key: steps[key] for key in upstreams if key in steps}
@@ -126,7 +126,7 @@ def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
 
 
 def _skip_later_steps(state: ClusterState, end: End, events: Counter[str], most: int) -> int:
-    """Record a skipped slot for the later jobs of a flow, because the first job got no run.
+    """Skip the later jobs of a flow whose first job got no run. Each of them gets a ledger entry.
 
     Handles no more than `most` jobs, and returns how many it handled.
     """
@@ -145,7 +145,7 @@ def _skip_later_steps(state: ClusterState, end: End, events: Counter[str], most:
 def _record_outcome(state: ClusterState, job: Job, end: End, events: Counter[str]) -> None:
     """Record the outcome of an upstream job. Run or skip the downstream `job` once it has the outcomes that it needs.
 
-    This is the rule for jobs whose upstream jobs belong to different flows, and for runs that belong to no flow.
+    Called in two cases: the upstream jobs of `job` belong to different flows, or the upstream run belongs to no flow.
     """
     if job.definition.require is Require.ANY_SUCCEEDED:
         if end.state is RunState.SUCCEEDED:
@@ -159,7 +159,7 @@ def _record_outcome(state: ClusterState, job: Job, end: End, events: Counter[str
 
 
 def _fire(state: ClusterState, job: Job, why_not: str, end: End, events: Counter[str]) -> None:
-    """Run the job, or record why it does not run. `end`: the end of the upstream run or slot that decided this."""
+    """Run the job, or record why it does not run. `end`: the upstream outcome that has just arrived."""
     events[job.uid] += 1
     run_id, needless = ledger.run_id_of_event(job.uid, state.index, events[job.uid]), why_not == NOT_NEEDED
     state.touch(job.uid)

@@ -40,7 +40,10 @@ def begin_flow(state: ClusterState, job: Job, run_id: str, slot_ms: int, given: 
 
 
 def adopt_live_runs(state: ClusterState, job: Job) -> None:
-    """Begin a flow with each live run of a job that has just got its first downstream job."""
+    """Give each live run of the job its own flow, if it has none.
+
+    Call this when the job gets its first downstream job.
+    """
     for run_id in state.live_runs.get(job.uid, ()):
         run = state.runs[run_id]
         if not run.flow:
@@ -61,9 +64,7 @@ def add_run(state: ClusterState, run: Run) -> None:
 
 
 def begin_step(state: ClusterState, flow_id: str, job_key: str, step: Step) -> None:
-    """Record the newest run of a job in a flow. This drops the result that an earlier run of the job has left in the
-    flow.
-    """
+    """Record the newest run of a job in a flow. If the flow stores a result of the job's earlier run, drop it."""
     steps, flow = state.flow_steps[flow_id], state.flows[flow_id]
     if job_key in steps and (length := len(steps[job_key].result)):
         state.flows[flow_id] = replace(flow, results_length=flow.results_length - length)
@@ -92,7 +93,7 @@ def record_end(state: ClusterState, end: End) -> None:
 def close_flow(state: ClusterState, flow: Flow) -> None:
     """Move a flow without live runs to the ended flows.
 
-    A job keeps at most FLOWS_KEPT_PER_JOB ended flows, and fewer if these exceed the job's share of memory.
+    A job keeps at most FLOWS_KEPT_PER_JOB ended flows, and fewer if they exceed its share of FLOWS_KEPT_BYTES.
     """
     del state.flows[flow.id]
     steps = state.flow_steps.pop(flow.id, {})
