@@ -57,14 +57,15 @@ class Definition:
     #: Length of a slice in mode slice, 0 in other modes.
     slice_ms: int = 0
     on_absent: OnAbsent = OnAbsent.SKIP
-    #: Largest delay of a slot's start. Each slot has its own delay, and all members compute the same value for it.
+    #: Each slot starts after a pseudo-random delay of at most this time. All members compute the same delay for a slot.
     jitter_ms: int = 0
     #: Checks that a node must pass to get the job.
     checks: tuple[Check, ...] = ()
     #: Mode standby: whether the job returns to a preferred node, and how long that node must have been healthy.
     failback: Failback = Failback.AUTO
     failback_after_ms: int = 60_000
-    #: Keys of the upstream jobs. A job with upstream jobs has no schedule: it runs after them, as `require` says.
+    #: Keys of the upstream jobs. A job with upstream jobs has no schedule. It runs after them, if their outcomes meet
+    #: the condition in `require`.
     after: tuple[str, ...] = ()
     require: Require = Require.ALL_SUCCEEDED
     concurrency: Concurrency = UNLIMITED
@@ -125,7 +126,11 @@ class Definition:
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """A job in the cluster. `key` is "namespace/name", unique among the existing jobs; `uid` is never used again."""
+    """A job in the cluster.
+
+    `key` is "namespace/name". After the job is deleted, a new job can have the same key, but never the same `uid`.
+    No two existing jobs share a key.
+    """
 
     uid: str
     definition: Definition
@@ -145,9 +150,10 @@ class Job:
         return self.definition.key
 
     def paused_until_ms(self, now_ms: int) -> int:
-        """Return `now_ms`, or the end of the job's pause if that is earlier. Returns 0 if `paused` is False.
+        """Return the instant up to which the job has been paused, or 0 if `paused` is False.
 
-        A pause ends at `pause_end_ms`, even if `paused` is still True because no leader has resumed the job yet.
+        This is `now_ms` while the pause lasts, and `pause_end_ms` once it is over. A pause ends at `pause_end_ms`, even
+        if `paused` is still True because no leader has resumed the job yet.
         """
         return min(now_ms, self.pause_end_ms or now_ms) if self.paused else 0
 
@@ -162,8 +168,8 @@ class Cursor:
     next_ms: int | None = None
     #: End of the job's last pause. Slots up to this instant are skipped if they are not decided yet. 0: none.
     paused_through_ms: int = 0
-    #: If too many slots are due for one Fire command, the leader proposes several. Until the last of them is applied,
-    #: this is the number of slots that the misfire policy has already decided. Otherwise it is 0. See
+    #: If the due slots do not fit into one Fire command, the leader proposes a series of commands. This field counts
+    #: the slots that the misfire policy has decided so far in the series. It is 0 if no series is under way. See
     #: `queries.misfire_and_overlap.Gap`.
     gap_walked: int = 0
     #: How many of the `gap_walked` slots the misfire policy has allowed to run.

@@ -10,7 +10,7 @@ from peercron.core.quick_init import quick_init
 @quick_init
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A write or the deletion of a key."""
+    """A change of one key: the key was written or deleted."""
 
     #: Index of the command that made the change. A command changes at most one key.
     revision: int

@@ -1,4 +1,7 @@
-"""Leases: rights that end unless they are renewed. The leader measures the time, so renewals do not enter the log."""
+"""Leases: a client session, a lock grant, a delivery or a key can have a lease, and then expires unless it is renewed.
+
+The leader measures the time, so renewals do not enter the log.
+"""
 
 from __future__ import annotations
 

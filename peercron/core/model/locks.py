@@ -63,8 +63,9 @@ class Grant:
 
     claim: Claim
     granted_ms: int
-    #: Log index of the latest AcquireLock command for this claim, which a client may send more than once. A ForsakeLock
-    #: that refers to an earlier AcquireLock has no effect. Unused if the grant comes from a job's `lock` setting.
+    #: A client may send AcquireLock several times for one claim. This is the log index of the latest of these commands.
+    #: If the client gives up an earlier request (ForsakeLock), the grant stays. The field is unused if the grant comes
+    #: from a job's `lock` setting.
     served: int
     #: Id of the waiter that got the grant. 0: the claim did not have to wait.
     waiter: int = 0
@@ -87,8 +88,9 @@ class Waiter:
 
     @property
     def is_run(self) -> bool:
-        """Return whether the waiter is a run that waits for its job's lock. Such a run gets the lock together with an
-        attempt.
+        """Return whether the waiter is a run that waits for its job's lock.
+
+        Such a run gets the lock from the same command that grants its attempt.
         """
         return bool(self.claim.run_id) and not self.claim.attempt
 

@@ -40,7 +40,7 @@ class Seat:
 
 @dataclass(frozen=True, slots=True)
 class Invitation:
-    """An invitation: a node with this `address` may join with this `role`. Empty `name`: the node may have any name."""
+    """Allows the node at `address` to join with this `role`. If `name` is empty, the node may have any name."""
 
     address: str
     role: Role

@@ -74,9 +74,9 @@ class Item:
 class Delivery:
     """Items that one receiver is processing.
 
-    The key in `ClusterState.deliveries` is the token of the delivery: the index of the command that created the
-    delivery. A delivery to a client has a lease with the same number, and ends with this lease. A delivery to a run has
-    no lease.
+    The token of a delivery is the log index of the command that created it. `ClusterState.deliveries` is keyed by this
+    token. A delivery to a client has a lease whose id is the token, and ends when this lease ends. A delivery to a run
+    has no lease.
     """
 
     queue: str
@@ -288,9 +288,9 @@ def _rank(item: Item) -> tuple[int, int, int]:
 
 
 def oldest_ms(items: Iterable[Item], now_ms: int) -> int | None:
-    """Return the time at which the first item that is not delayed became available.
+    """Find the first item that is not delayed, and return since when it has been available.
 
-    Returns None if there is no such item among the first OLDEST_SEARCHED_MAX items.
+    Return None if there is no such item among the first OLDEST_SEARCHED_MAX items.
     """
     for item in islice(items, OLDEST_SEARCHED_MAX):
         since_ms = max(item.put_ms, item.not_before_ms)

@@ -42,8 +42,9 @@ def flaw(params: Params, task: Task) -> str:
 
 
 def merged(defaults: Params, given: Params) -> Params:
-    """Return the `given` parameters, and the `defaults` that they do not replace. Names that differ only in case are
-    the same parameter.
+    """Return the `defaults` merged with the `given` parameters.
+
+    A given parameter replaces the default of the same name. Names are compared without regard to case.
 
     >>> merged((("day", "mon"), ("size", "5")), (("DAY", "tue"),))
     (('size', '5'), ('DAY', 'tue'))

@@ -53,7 +53,7 @@ class Misfire:
     """The rule for missed slots."""
 
     policy: MisfirePolicy = MisfirePolicy.LATEST
-    #: How late a slot can still run. 0: one hour, or the time between two slots if that is longer.
+    #: The longest delay after which a slot may still run. 0: one hour, or the time between two slots if that is longer.
     window_ms: int = 0
     #: With policy ALL: only the newest `max` missed slots run.
     max: int = 20
@@ -86,7 +86,7 @@ class Retry:
     base_ms: int = 10_000
     #: Longest pause.
     cap_ms: int = 300_000
-    #: True: each pause is shortened by a random part, at most by half.
+    #: True: each pause lasts a random time between half of its length and its full length.
     jitter: bool = True
     on: RetryOn = RetryOn.OTHER_NODE
 
@@ -107,7 +107,7 @@ class OnDisconnect(StrEnum):
 
 
 class Require(StrEnum):
-    """The condition on the upstream jobs of a job; see `model.dependencies`."""
+    """Which outcomes the upstream jobs must have for a job to run; see `model.dependencies`."""
 
     ALL_SUCCEEDED = "all_succeeded"
     ANY_SUCCEEDED = "any_succeeded"

@@ -36,7 +36,7 @@ class AttemptState(StrEnum):
     TIMED_OUT = "timed_out"
     CANCELLED = "cancelled"
     LOST = "lost"  # The attempt ended without a result; for example, its node went offline.
-    REFUSED = "refused"  # The node lacks the job's class, or the application that must run the job.
+    REFUSED = "refused"  # The node lacks the job's class, or lacks the application in which the job must run.
 
 
 LIVE_ATTEMPT_STATES = frozenset({AttemptState.ASSIGNED, AttemptState.READY, AttemptState.STARTED})
@@ -47,8 +47,9 @@ class Attempt:
     n: int
     member: str
     session: int
-    #: Index of the command that granted the attempt. So each later attempt of any job has a larger token. If a node has
-    #: started the attempt without the leader (mode slice), the token is the slot in milliseconds.
+    #: The fencing token: the log index of the command that granted the attempt. So each later attempt of any job has a
+    #: larger token. If a node started the attempt without the leader (mode slice), the token is the slot in
+    #: milliseconds.
     token: int
     state: AttemptState
     assigned_ms: int
@@ -112,8 +113,8 @@ class Run:
     not_before_ms: int = 0
     #: The last checkpoint of a Python job, as JSON, for the next attempt. Empty: there is none, or the run has ended.
     checkpoint: bytes = b""
-    #: A reason code that names the event that started the run, or the earlier run or flow that this run repeats. Empty
-    #: for all other runs.
+    #: Why the run was created, as a reason code. If an event started the run, the reason names the event. If the run
+    #: repeats an earlier run or flow, the reason names that run or flow. Empty for all other runs.
     cause: str = ""
     #: If the run processes a queue item: token of the delivery that holds this item. 0: the run processes no item.
     delivery: int = 0
@@ -121,7 +122,7 @@ class Run:
     parent: str = ""
     shard: int = 0
     #: Id of the member to which the run is pinned. Empty: any member may run it. All shards are pinned. In mode single,
-    #: runs that a file trigger (`on.file`) started are pinned too.
+    #: a run is also pinned if it was started by a file trigger (`on.file`).
     member: str = ""
     #: Number of the run's shards. 0: there are none. In a shard, this is the parent's number of shards at the time when
     #: the shard was created.
@@ -132,13 +133,13 @@ class Run:
     barrier_by_ms: int = 0
     #: When the barrier opened. 0: it has not opened.
     opened_ms: int = 0
-    #: Mode queue: "namespace/name" of the queue that holds the item that was created for this run. The item's key is
-    #: the run's id. Empty: there is no such item. See `queries.queue_item_runs`.
+    #: In mode queue, a run gets its own queue item, whose key is the run's id. This is the "namespace/name" of the
+    #: item's queue. Empty: the run has no such item. See `queries.queue_item_runs`.
     posted: str = ""
     #: Size of the payload of the webhook call that started the run. 0: no payload.
     payload_bytes: int = 0
-    #: Id of the flow to which the run belongs. Empty: the run belongs to no flow.
-    #: `model.flows.ALONE`: the run belongs to no flow, and its end starts no downstream job.
+    #: Id of the flow to which the run belongs. For a run outside any flow, this is empty or `model.flows.ALONE`. With
+    #: ALONE, the end of the run starts no downstream job.
     flow: str = ""
 
     @property
@@ -151,8 +152,8 @@ class Run:
     def final_attempt(self) -> Attempt | None:
         """Return the attempt that explains the outcome. None: the run had no attempt.
 
-        This is the last attempt with the same outcome as the run. If there is none, it is the last attempt. The two can
-        differ in a run with shards: for example, the run fails although its last shard succeeds.
+        This is the last attempt whose outcome matches the run's outcome. If none matches, it is simply the last
+        attempt. The outcome matters in a run with shards, which can fail although its last shard succeeds.
         """
         tries = self.tries
         alike = [attempt for attempt in tries if attempt.state.value == self.state.value]

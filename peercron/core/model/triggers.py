@@ -56,7 +56,11 @@ class AtTrigger:
 
 @dataclass(frozen=True, slots=True)
 class ManualTrigger:
-    """No slots. The job runs on request, after other jobs (key `after`), or for the items of a queue (key `queue`)."""
+    """A trigger that creates no slots.
+
+    The job runs on request, after the jobs in its `after` setting, or for the items of the queue in its `queue`
+    setting.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +96,7 @@ class QueueTrigger:
 
 @dataclass(frozen=True, slots=True)
 class ProbeTrigger:
-    """A slot whenever a probe begins to pass, or whenever it begins to fail: see `well`.
+    """A slot whenever a probe begins to pass. If the field `well` is False: whenever the probe begins to fail.
 
     The probe runs on all nodes that may run the job. For a file probe, each node has its own result, and a change on
     one node is enough to create a slot. For all other probes, the majority of these nodes decides whether the probe

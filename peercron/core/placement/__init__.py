@@ -113,8 +113,8 @@ def _online(state: ClusterState, job: Job, run: Run) -> list[Member]:
 def placeable(state: ClusterState, job: Job, run: Run) -> bool:
     """Return whether the planner should place the run now.
 
-    True if a member can take the run. Also true if all candidates have refused the run, because placing it then ends
-    it.
+    True if a member can take the run. Also true if all candidates have refused the run: the planner must then propose
+    PlaceRun so that the run fails.
     """
     definition = run.definition or job.definition
     if definition.mode in SHARED and state.level >= WAITING_SHARDS_LEVEL:

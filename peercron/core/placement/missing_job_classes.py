@@ -1,8 +1,9 @@
 """Missing classes: which nodes have reported that they lack the Python class of a job.
 
-A node without the class refuses the attempt, which does not count as a failure. The next runs of the job go to other
-nodes. If all nodes have refused, the next runs go to any of them, because the class may have been installed meanwhile.
-But a run never returns to a node that has refused this run, unless the node has a new session.
+A node without the class refuses the attempt, which does not count as a failure. Later runs of the job avoid this
+node. If all nodes lack the class, later runs try them anyway, because the class may have been installed meanwhile.
+
+Once a node has refused a run, it gets that same run again only in a new session.
 """
 
 from __future__ import annotations

@@ -25,8 +25,8 @@ class Choice:
 def preferred_members(run: Run, candidates: Sequence[Member]) -> Sequence[Member]:
     """Return the candidates that are preferred for the next attempt. If none is preferred, return all candidates.
 
-    If the last attempt failed, the job's `retry.on` decides. If the last attempt was lost, all members are preferred
-    except the one that ran that attempt.
+    If the last attempt failed, the job's `retry.on` decides. If the last attempt was lost, the member that ran it is
+    avoided.
     """
     wanted = prefer_by_policy(run, candidates)
     loser = run.attempts[-1].member if run.attempts and run.attempts[-1].state is AttemptState.LOST else None

@@ -293,7 +293,7 @@ def _refused_by_all(run: Run) -> bool:
 
 
 def _contest_outcome(run: Run, winner: Shard | None) -> ShardActions:
-    """Return the result of the contest. Shards with state `lost` count only if no other shard succeeded or failed."""
+    """Return the outcome of a run in mode contend. It is LOST only if no shard succeeded, failed or timed out."""
     failed = [shard for shard in run.ended if shard.state in {RunState.FAILED, RunState.TIMED_OUT}]
     skipping = run.definition is not None and run.definition.losers is Losers.SKIP
     if winner is not None and (skipping or not failed):

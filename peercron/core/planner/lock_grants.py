@@ -1,4 +1,4 @@
-"""Lock grants that the leader proposes."""
+"""Plans the GrantLock commands with which the leader gives locks to waiters."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Runs that wait until a node has room for another attempt.
 
 The command that ends an attempt on a full node also starts the first run that waits for this node, if possible. If a
-node still has room after that, or a new node brings room, the planner proposes to place waiting runs.
+node still has room after that, or if a new node joins, the planner proposes PlaceRun commands for waiting runs.
 """
 
 from __future__ import annotations

@@ -43,7 +43,10 @@ class PausePlanner:
         return plans
 
     def settle(self, command: ResumeJob, rest_ms: int) -> None:
-        """Process the result of a command from `plan`. `rest_ms`: how long to wait before another try."""
+        """Process the result of a command from `plan`.
+
+        If the job's pause must still be ended, the command is proposed again after `rest_ms` at the earliest.
+        """
         self._pending.discard(command.key)
         uid = self._state.job_uids.get(command.key, "")
         job = self._state.jobs.get(uid)

@@ -102,7 +102,7 @@ class Planner:
         self._waiting = TimerQueue()
         #: Jobs and waiting runs that are not examined yet. They are examined in batches, because there can be many.
         self._unseen_jobs, self._unseen_runs = deque(state.cursors), _runs_to_examine(state)
-        #: Proposed commands whose result is not known yet: job uid -> its Fire, run id -> its PlaceRun.
+        #: Proposed commands whose result is not known yet. `_firing` is keyed by job uid, and `_placing` by run id.
         self._firing: dict[str, Fire] = {}
         self._placing: dict[str, PlaceRun] = {}
         #: Runs in `_placing` that may have become ready after their PlaceRun was proposed. If this PlaceRun is refused
@@ -128,7 +128,8 @@ class Planner:
         `now_ms` is the leader's wall clock (UTC). If it is behind the time of the state, the planner uses the time of
         the state.
 
-        `plan` does not return a command again until its result is passed to `settle`, or the state changes.
+        `plan` returns each command once. It can return the same command again only after the result was passed to
+        `settle`, or after the state has changed.
         """
         self.observe()
         self._examine_batch()
@@ -306,7 +307,7 @@ class Planner:
         return command
 
     def _waits_for_room(self, run_id: str, known: dict[str, set[str]] | None = None) -> bool:
-        """Return whether the run needs no PlaceRun, because it is already queued on the members that it must wait for.
+        """Return whether the run already waits for room in the queues of the right members, and so needs no PlaceRun.
 
         `known`: job uid -> the members that new runs of the job wait for. Several calls can share this cache, but only
         while no member has room.

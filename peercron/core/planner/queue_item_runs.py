@@ -1,4 +1,4 @@
-"""The leader turns queue items into runs of the job that consumes the queue, while one of its nodes has room."""
+"""Jobs that consume a queue: the leader turns items into runs, as long as one of the job's nodes has room."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class QueuePlanner:
             self._examine_each(self._jobs.get(key, ()))
 
     def examine(self, uid: str) -> None:
-        """Let `plan` examine the job, if it takes items from a queue."""
+        """Record which queue the job consumes. If it consumes one, schedule the job so that `plan` examines it."""
         job = self._state.jobs.get(uid)
         wanted, known = job.definition.queue if job is not None else "", self._queue_of.get(uid, "")
         if wanted != known:

@@ -1,4 +1,4 @@
-"""Mode slice with on_absent = skip: the leader assigns the slices again when the members change.
+"""Mode slice with on_absent = skip: the leader reassigns the slices when the members change.
 
 A node reports the results of its own slots, even if it was disconnected for a long time. But some slots belong to nodes
 that are not members: removed ones, and ones that have never joined. These nodes report nothing, so the leader records
@@ -26,7 +26,7 @@ from peercron.core.schedule.slots import ScheduleError
 from peercron.core.timer_queue import TimerQueue
 
 #: A search for a node's next slot examines at most this many slots of the job. If none of them belongs to the node, the
-#: search is resumed when the time of these slots has passed.
+#: search continues when the last examined slot is due.
 SLOTS_PER_SEARCH: Final = 10
 
 
@@ -85,7 +85,10 @@ class SlicePlanner:
         return plans
 
     def settle(self, command: RecordSlices | ArrangeSlices, rest_ms: int) -> None:
-        """Process the result of a command from `plan`. `rest_ms`: how long to wait before another try."""
+        """Process the result of a command from `plan`.
+
+        After a RecordSlices command, the planner waits for `rest_ms` before it examines the job again.
+        """
         if isinstance(command, ArrangeSlices):
             self._assigned_at = -1
         elif self._pending.pop(command.job_uid, None) is not None:
@@ -98,7 +101,7 @@ class SlicePlanner:
         return self._due.next_ms()
 
     def _assignment(self) -> Iterator[ArrangeSlices]:
-        """Propose to assign the slices again if the nodes of a job differ from those in its last assignment."""
+        """Yield a command that reassigns the slices, if any job's nodes have changed since its last assignment."""
         state = self._state
         if not state.slices or self._assigned_at == state.roster_revision:
             return

@@ -70,7 +70,7 @@ def is_call(run: Run) -> bool:
 def has_room_for(state: ClusterState, run_id: str, member_id: str) -> bool:
     """Return whether the member can take the run now.
 
-    If runs are queued for room on the member, it takes only those runs.
+    If the member has a queue of runs that wait for room, it takes only runs from this queue.
     """
     if not room_on(state, member_id):
         return False
@@ -114,7 +114,7 @@ def pool_full(state: ClusterState, job: Job, run: Run) -> str:
 
 
 def pool_use(state: ClusterState, name: str) -> int:
-    """Return how many places of the pool are taken."""
+    """Return the number of live attempts that count against the pool's size."""
     return _counts(state).get(_pool_key(name), 0)
 
 

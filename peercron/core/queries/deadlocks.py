@@ -24,7 +24,7 @@ from peercron.core.reasons import coded, joined
 def deadlock(state: ClusterState, key: str, claim: Claim) -> str:
     """Describe the cycle that the claim would close by waiting for the lock `key`. Return "" if no cycle is found.
 
-    An owner that neither holds a lock nor waits for one cannot be part of a cycle. The search gives up after
+    An owner that neither holds a lock nor waits for one cannot be part of a cycle. The search examines only about
     DEADLOCK_WAITS_MAX waits, so it can miss a very large cycle.
     """
     if claim.owner_or_run not in state.lock_owners:
@@ -144,8 +144,9 @@ class _Search:
         return found
 
     def _reason(self, owner: str, key: str, blocker: str) -> str:
-        """Return a reason that says for which lock the owner waits, and whether the blocker holds this lock or is ahead
-        of the owner in the queue.
+        """Describe one link of a cycle: `owner` waits for the lock `key`, and `blocker` is in its way.
+
+        The reason says whether the blocker holds the lock, or is ahead of the owner in the queue.
         """
         held = any(grant.claim.owner_or_run == blocker for grant in self._state.lock_grants.get(key, {}).values())
         return coded("deadlock_holds" if held else "deadlock_queued", owner, key, blocker)

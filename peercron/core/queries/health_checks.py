@@ -45,9 +45,10 @@ def failures_needed(check: Check, reporting: int) -> int:
 
 
 def results_of(state: ClusterState, job_uid: str, check: Check, subject: str) -> dict[str, Opinion]:
-    """Return the results of a check of the member `subject`, by observer. Observers without a result are left out.
+    """Return each observer's result of the check. `subject` is the id of the member that is checked.
 
-    In a check by peers, all members are observers. In other checks, the member checks itself.
+    In a check by peers, all members are observers. In other checks, the member checks itself. Observers without a
+    result are left out.
     """
     results = state.health.get(job_uid, {})
     observers = state.members if check.by_peers else (subject,)

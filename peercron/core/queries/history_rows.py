@@ -42,7 +42,7 @@ def row_of_run(state: ClusterState, run: Run) -> HistoryRow:
 
 
 def row_of_entry(state: ClusterState, job_uid: str, job_key: str, entry: LedgerEntry, flow: str = "") -> HistoryRow:
-    """Return the row of a slot that got no run, or of a run of which the state has only the ledger entry."""
+    """Return the row for a ledger entry. Use this if the slot got no run, or if the details of the run were dropped."""
     return HistoryRow(
         run_id=entry.run_id,
         job_uid=job_uid,

@@ -18,9 +18,9 @@ def roster(state: ClusterState, definition: Definition) -> tuple[str, ...]:
 def slice_nodes(state: ClusterState, definition: Definition) -> tuple[str, ...]:
     """Return the nodes that own the slices of a job. Call this only if `is_leaderless` is true for the job.
 
-    These are the nodes of the job's roster, except nodes that were removed from the cluster. A node that has not joined
-    yet owns slices too. If all nodes were removed, they keep their slices, so that the ledger still records why each
-    slot did not run.
+    These are the nodes of the job's roster, including nodes that have not joined yet. Nodes that were removed from the
+    cluster are left out. But if the whole roster was removed, all its nodes are returned, so that the ledger still
+    records why each slot did not run.
     """
     names = roster(state, definition)
     gone = set(state.former_names.values()) - {seat.name for seat in state.seats.values()}

@@ -1,7 +1,7 @@
-"""Topics: the keys of an index of jobs in the state. The index avoids a search through all jobs.
+"""Topics: the state has an index from each topic to its jobs, which avoids a search through all jobs.
 
-Most topics name a key, an event or a queue that can start jobs. The topics CHECKED and EXPECTING are for jobs that
-nodes must watch.
+Most topics name something that can start jobs: a key of the shared state, an event or a queue. The topics CHECKED and
+EXPECTING are for jobs that nodes must watch.
 """
 
 from __future__ import annotations

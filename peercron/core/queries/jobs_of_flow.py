@@ -7,9 +7,9 @@ from peercron.core.model.flows import FlowGraph
 
 
 def first_job(state: ClusterState, key: str) -> str:
-    """Return the key of the first job in the flows to which this job belongs.
+    """Return the key of the job whose runs begin the flows in which the job `key` is a step.
 
-    This is the job itself if it has no upstream jobs, or if its upstream jobs belong to different flows.
+    The result is `key` itself if that job has no upstream jobs, or if its upstream jobs belong to different flows.
     """
     known = _graph(state).first_jobs
     path = [key]
@@ -29,8 +29,9 @@ def first_job(state: ClusterState, key: str) -> str:
 def is_step(state: ClusterState, start: str, key: str) -> bool:
     """Return whether the job `key` is a step of the flow that began with the job `start`.
 
-    Call this only if `key` comes after a step of this flow. If `key` also comes after jobs of other flows, the result
-    is False, because such a job begins flows of its own. The result is also False if the job `start` was deleted.
+    Call this only for a job that has an upstream job in this flow. If it also has upstream jobs in other flows, the
+    result is False, because such a job begins flows of its own. The result is also False if the job `start` was
+    deleted.
     """
     return start in state.job_uids and first_job(state, key) == first_job(state, start)
 

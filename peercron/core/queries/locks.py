@@ -12,9 +12,10 @@ from peercron.core.model.locks import Claim, Lock, LockKind, Waiter, has_room
 from peercron.core.model.runs import Run
 from peercron.core.reasons import coded
 
-#: The id of a grant, a waiter or a lease is the log index of the command that created it. If one command creates two of
-#: them, both have the same id. From this feature level on, members do not mistake one for the other. In older levels,
-#: they deliberately repeat this mistake of release 0.2.0, so that all members have the same state.
+#: The id of a grant, a waiter or a lease is the log index of the command that created it. If one command creates two
+#: such objects, for example a grant and the lease of a key, they share an id. Release 0.2.0 confused them. From this
+#: feature level on, members tell them apart. In older levels, members repeat the bug on purpose, so that all members
+#: have the same state.
 DISTINCT_LEVEL: Final = 3
 #: From this feature level on, the first run in the queue of a free lock leaves the queue if no node can take the run.
 #: In older levels, such a run blocks the lock.
@@ -27,7 +28,7 @@ def first_waiter(state: ClusterState, key: str) -> tuple[int, Waiter] | None:
 
 
 def can_grant(state: ClusterState, key: str, lock: Lock, claim: Claim) -> bool:
-    """Return whether the lock can be granted to the claim in addition to its current holders."""
+    """Return whether the claim can be granted while the current holders keep the lock."""
     return has_room(lock, state.lock_grants.get(key, {}).values(), state.now_ms, shared=claim.shared)
 
 
@@ -46,7 +47,7 @@ def grant_due_ms(state: ClusterState, key: str) -> int | None:
 def grantable(state: ClusterState, key: str, most: int) -> int:
     """Return how many of the first waiters can get the lock now, at most `most`.
 
-    The result is 0 if the first waiter is a run, because a run gets the lock together with an attempt.
+    The result is 0 if the first waiter is a run, because a run gets the lock from the command that grants its attempt.
     """
     first = first_waiter(state, key)
     if first is None or first[1].is_run or not can_grant(state, key, state.locks[key], first[1].claim):
@@ -64,7 +65,7 @@ def grantable(state: ClusterState, key: str, most: int) -> int:
 
 
 def claim_of(run: Run, token: int = 0, delay_ms: int = 0) -> Claim:
-    """Return the claim of a run on its job's lock. `token` is that of the run's attempt, or 0 while the run waits."""
+    """Return the claim of a run on its job's lock. `token`: the attempt's fencing token, or 0 while the run waits."""
     return Claim(f"run {run.id}", 0, f"run {run.id}", delay_ms=delay_ms, run_id=run.id, attempt=token)
 
 

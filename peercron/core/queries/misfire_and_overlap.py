@@ -38,8 +38,8 @@ def window_ms(misfire: Misfire, period_ms: int) -> int:
 def misses(slots: Sequence[int], *, gap: Gap, misfire: Misfire, period_ms: int, now_ms: int) -> tuple[str, ...]:
     """Return for each slot the reason why the slot is missed, or an empty text if the slot runs.
 
-    A slot that is later than `window_ms` allows is always missed. If several slots are due, the misfire policy chooses
-    which of the others run.
+    A slot is always missed if it is overdue by more than `window_ms`. If several slots are due, the misfire policy
+    chooses which of the remaining slots run.
     """
     window = window_ms(misfire, period_ms)
     late = [now_ms - slot > window for slot in slots]

@@ -1,4 +1,4 @@
-"""Decides whether a step of a flow runs when the steps before it have ended."""
+"""Decides whether a step of a flow runs or is skipped, based on the outcomes of the steps before it."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ class Decision(NamedTuple):
 
 
 def decide(require: Require, step: Step | None, before: Mapping[str, Step], awaited: int) -> Decision | None:
-    """Decide whether a step runs or is skipped. Return None if more of the earlier steps must end first.
+    """Decide whether a step runs or is skipped. Return None if it must still wait for earlier steps to end.
 
-    After its first run, a step runs again only if each earlier step has run again. With require = any_succeeded, one
-    further success is enough.
+    A step that has already run runs again only after all its earlier steps have run again. With
+    require = any_succeeded, it runs again as soon as one earlier step has a new success.
 
     Args:
         require: the step's condition on the earlier steps.
@@ -59,8 +59,9 @@ def decide(require: Require, step: Step | None, before: Mapping[str, Step], awai
 def new_ends(require: Require, step: Step | None, before: Mapping[str, Step]) -> dict[str, Step]:
     """Return the earlier steps that have ended, and whose outcomes this step has not used yet.
 
-    A step uses the outcomes of earlier steps when it runs or is skipped. After that, only newer outcomes of the jobs
-    that it has used are returned. With require = any_succeeded, outcomes of the other earlier jobs are returned too.
+    When a step runs or is skipped, it records the runs whose outcomes it used in `step.after`. From then on, this
+    function returns only newer runs of the same jobs. With require = any_succeeded, it also returns the runs of the
+    other earlier jobs.
     """
     ended = {key: end for key, end in before.items() if end.ended_ms}
     if step is None:
@@ -76,11 +77,11 @@ def new_ends(require: Require, step: Step | None, before: Mapping[str, Step]) ->
 def steps_to_retry(state: ClusterState, known: KnownFlow, start: str = "") -> list[str]:
     """Return the keys of the jobs that a retry of a flow runs again, in order.
 
-    These are the job `start` and all jobs after it. Without `start`, they are the unsuccessful jobs and all jobs after
-    them. If one of these jobs also waits for a job that has no step in the flow yet, that job is added, with all jobs
-    after it.
+    The retry runs the job with the key `start`, and all jobs after it. If `start` is empty, the retry runs the
+    unsuccessful jobs and all jobs after them. One of these jobs may also wait for a job that has no step in the flow
+    yet. That job is then added, with all jobs after it.
 
-    Jobs are left out if they were deleted, or if they belong to another flow by now.
+    A job is left out if it was deleted, or if a change of `after` has moved it to another flow.
     """
     first = known.flow.job_key
     if first not in state.job_uids:
@@ -122,7 +123,7 @@ def _unmet(require: Require, ends: Mapping[str, Step]) -> str:
 
 
 def origin(reason: str) -> str:
-    """Return why the first step in a chain of skipped steps was skipped, given the `reason` of any step in it."""
+    """Return the root cause of a chain of skipped steps. `reason` is the reason of any step in the chain."""
     parts = parts_of(reason)
     if parts[:1] == ["upstream"]:
         return parts[1]

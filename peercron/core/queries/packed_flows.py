@@ -99,8 +99,8 @@ def _place(packed: bytes) -> FlowPlace:
 def flow_of_slot(state: ClusterState, job: Job, run_id: str) -> str:
     """Return the id of the flow to which a run of the job belongs, or "" if no flow is found.
 
-    Finds the flow even if the run has been dropped, or if `run_id` is the id of a slot that got no run. If the job has
-    run again in the same flow, only its newest run there is found.
+    Finds the flow even if the run has been dropped, or if `run_id` is the id of a slot that got no run. If the job ran
+    several times in one flow, only the id of the newest run leads to that flow.
     """
     first = state.job_uids.get(first_job(state, job.key), "")
     flows = (known.flow.id for known in flows_of(state, first) if _has(known, job.key, run_id))

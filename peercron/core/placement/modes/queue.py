@@ -20,7 +20,8 @@ from peercron.core.reasons import coded
 def free_capacity(state: ClusterState, job: Job) -> int:
     """Return how many more queue items the job can process now.
 
-    Runs whose item is still waiting in the queue do not count against the job's concurrency limits.
+    In mode queue, each run has its own item. While this item waits in the queue, the run does not count against the
+    job's concurrency limits.
     """
     limits, live = job.definition.concurrency, state.live_runs.get(job.uid, ())
     if len(live) >= LIVE_RUNS_PER_JOB_MAX and not _is_own(state, job):
@@ -35,7 +36,7 @@ def free_capacity(state: ClusterState, job: Job) -> int:
 
 
 def _is_own(state: ClusterState, job: Job) -> bool:
-    """Return whether the next item of the job's queue belongs to an existing run of this job."""
+    """Return whether the next item of the job's queue continues an existing run of the job, and so needs no new run."""
     queue = job.definition.queue
     head = queue_index(state, queue).next
     return head is not None and run_to_continue(state, job.uid, queue, head) is not None

@@ -19,8 +19,8 @@ from peercron.core.placement.result import Choice, joined_names, preferred_membe
 from peercron.core.queries.job_nodes import roster
 from peercron.core.reasons import coded, joined
 
-#: From this feature level on, a retry with `on = "same_node"` stays on its node, even if the job could return to a node
-#: that comes earlier in its order.
+#: From this feature level on, a retry with `on = "same_node"` runs on the node of the failed attempt, even if the job
+#: could fail back to a preferred node.
 RETRY_LEVEL = 3
 
 
