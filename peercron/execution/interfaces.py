@@ -73,8 +73,8 @@ class AttemptSpec:
     held: bool = False
     #: Maximum number of processes at a time. 0: `limits.PROCESSES_MAX`.
     processes_max: int = 0
-    #: The results of earlier steps, as a JSON object. None: the run is not a step of a flow, so its own result is not
-    #: kept.
+    #: If the run is a step of a flow: the results of the earlier steps, as a JSON object. None: the run is not part of
+    #: a flow. Then the node also discards the run's own result, because no later step needs it.
     results: str | None = None
 
     @property
@@ -122,7 +122,7 @@ class ImportedModule:
     """A module of `--import`: the jobs that it defines, or why it could not be imported."""
 
     module: str
-    #: The jobs as the content of a jobs.toml. None: the import failed.
+    #: The module's jobs, in the same structure as a parsed jobs.toml. None: the import failed.
     document: dict[str, Any] | None = None
     #: Why the import failed, on one line, and the traceback, if there is one.
     problem: str = ""

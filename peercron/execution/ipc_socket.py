@@ -46,7 +46,11 @@ class LineSocket:
         selector.register(channel, self._events, self._handle_events)
 
     def send(self, message: object, *, at_once: bool = True) -> None:
-        """Send a message. With `at_once=False`, only buffer it: the caller must then send another message soon."""
+        """Send a message.
+
+        With `at_once=False`, the message stays in a buffer and goes out with the next one. So the caller must send
+        another message soon.
+        """
         if self._open:
             self._unsent += encode(message)
             if at_once:

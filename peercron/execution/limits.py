@@ -10,18 +10,19 @@ from peercron.core.limits import (
     RESULT_BYTES_MAX,
 )
 
-#: How many attempts a node may run on top of the `runs_max` attempts that the leader may give it. The extra room is
-#: for attempts that the node starts itself in mode slice, and for attempts that have outlived their session. The node
-#: reports any further attempt as lost, so that another node can run it.
+#: The leader gives a node at most `runs_max` attempts. The node has room for this many more: attempts that it starts
+#: itself in mode slice, and attempts that have outlived their session. The node reports any further attempt as lost,
+#: so that another node can run it.
 RUNNING_MAX = NODE_RUNS_MAX
 #: Maximum number of attempts that run on a node at a time, whatever its `runs_max` is.
 RUNNING_MAX_MAX = NODE_RUNS_MAX_MAX
 #: Default maximum of processes that an attempt may have at a time. An attempt with more processes is ended.
 PROCESSES_MAX = 1024
-#: How often the guardian reads the host's number of tasks, to see whether an attempt may have too many processes.
+#: How often the guardian reads the total number of threads on the host. This is a cheap way to see whether an attempt
+#: may have too many processes.
 TASK_COUNT_S = 0.1
-#: How often the guardian counts the processes of each attempt. If the host's number of tasks has grown so much that an
-#: attempt may be close to its limit, the guardian counts at once.
+#: How often the guardian counts the processes of each attempt. It counts sooner if the host has so many new threads
+#: that an attempt may be close to its limit.
 PROCESS_COUNT_S = 5.0
 #: If the kernel cannot enforce `memory_max`, the shepherd measures its attempt's memory at this interval. The interval
 #: grows if measuring would take more than the fraction MEMORY_COUNT_SHARE of the shepherd's time.
@@ -29,8 +30,8 @@ MEMORY_COUNT_S = 0.1
 MEMORY_COUNT_SHARE = 0.05
 #: When a command has exited, its other processes have this long to exit by themselves.
 LEFT_BEHIND_S = 0.1
-#: When an attempt ends, the guardian keeps its shepherd for a later attempt. These are the maximum number of such idle
-#: shepherds, and the time after which an idle shepherd is ended.
+#: When an attempt ends, the guardian keeps its shepherd for a later attempt. It keeps at most IDLE_SHEPHERDS_MAX idle
+#: shepherds, and ends each one that has been idle for IDLE_SHEPHERD_S.
 IDLE_SHEPHERDS_MAX = 32
 IDLE_SHEPHERD_S = 2.0
 #: If a command ends within this time, the guardian gets one report of its start and end instead of two.
@@ -61,11 +62,11 @@ WORKER_MODULES_MAX = 16
 #: maximum, and starts again from the minimum when a worker is used.
 WORKER_PAUSE_S_MIN = 1.0
 WORKER_PAUSE_S_MAX = 60.0
-#: Maximum run time of a process that imports modules of --import.
+#: Maximum run time of an import process, which imports the modules of --import and lists their jobs.
 IMPORT_S_MAX = 60.0
-#: If such a process gives no result, the next one starts after this pause.
+#: If an import process gives no result, the next one starts after this pause.
 IMPORT_PAUSE_S = 0.5
-#: Maximum size of the JSON in which such a process returns the jobs of its modules.
+#: Maximum size of the JSON in which an import process returns the jobs of its modules.
 IMPORT_BYTES_MAX = 4 * 1024 * 1024
 #: When a module cannot be imported, at most this many characters from the end of the traceback are kept.
 TRACEBACK_CHARS_MAX = 4_000
@@ -133,8 +134,8 @@ RESTART_S_MIN = 0.05
 RESTART_S_MAX = 5.0
 RESTART_RESET_S = 60.0
 
-#: How long a starting node waits for the data directory's lock. The node's previous process may have been killed a
-#: moment ago.
+#: How long a starting node waits for the data directory's lock. If the node's previous process was killed a moment ago,
+#: that process may still hold the lock.
 NODE_LOCK_WAIT_S = 1.0
 #: How long processes of an earlier guardian may take to end by themselves. Soon after that, the node kills them.
 LEFTOVER_GRACE_S_MAX = 30.0

@@ -13,11 +13,11 @@ import re
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
 from peercron.execution.limits import OUTPUT_END_BYTES_MAX, OUTPUT_HEAD_BYTES_MAX
 
-#: The first line of a tail that is not the whole output. It says how many bytes come before the tail.
+#: If a tail is only part of the output, it begins with this line, which says how many earlier bytes are missing.
 _CUT_LINE = "... {} bytes before this ...\n"
 _CUT = re.compile(r"\.\.\. (\d+) bytes before this \.\.\.\n")
 _CUT_LINE_BYTES_MAX = len(_CUT_LINE.format(2**63))
-#: A tail starts at the beginning of a line if that leaves out at most this many bytes.
+#: A tail should not start in the middle of a line. So up to this many bytes are skipped to reach the next line.
 _PARTIAL_LINE_BYTES_MAX = 256
 #: The second and later bytes of a UTF-8 character.
 _CONTINUATION = bytes(range(0x80, 0xC0))
@@ -68,13 +68,13 @@ class Output:
         return text_tail(kept, before=self._size - len(kept))
 
     def _mark_loss(self, file: int) -> None:
-        """Write a note into the file that the rest of the output is lost.
+        """Put the note "the rest of the output is lost" at the end of the file.
 
         The note overwrites the last bytes, because the disk may be too full to append to the file.
         """
         mark = f"\n... the rest of the output is lost: {self.error} ...\n".encode()
         with contextlib.suppress(OSError):
-            # Leave an empty file empty, so that users are shown the output tail that the cluster keeps instead.
+            # Write no note into an empty file. If the file stays empty, users see the tail that the cluster keeps.
             if size := os.fstat(file).st_size:
                 os.pwrite(file, mark, max(0, size - len(mark)))
 
@@ -116,21 +116,24 @@ def text_tail(data: bytes, before: int = 0, limit: int = OUTPUT_TAIL_BYTES_MAX) 
         excess = len(text.encode()) - room
         if excess <= 0:
             return _CUT_LINE.format(before + start) + text
-        # Skip excess / 3 bytes, rounded up: one byte of `data` takes up to 3 bytes in the text (U+FFFD, if invalid).
+        # An invalid byte of `data` becomes U+FFFD, which takes 3 bytes in the text. So skip only a third of the excess
+        # (rounded up), and measure again.
         start += (excess + 2) // 3
 
 
 def shorten_tail(tail: str, limit: int) -> str:
-    """Shorten a result of `text_tail` to at most `limit` bytes. Its beginning is left out.
+    """Cut off the beginning of a tail that `text_tail` made, so that the tail has at most `limit` bytes.
 
-    If the result is not the whole output, its first line says how many bytes are missing.
+    If the returned text is only part of the output, its first line says how many bytes are missing.
     """
     before, rest = split_tail(tail)
     return text_tail(rest.encode("utf-8", "replace"), before=before, limit=limit)
 
 
 def split_tail(tail: str) -> tuple[int, str]:
-    """Return (number of bytes missing before the tail, the tail without its line "... N bytes before this ...").
+    """Split off the first line "... N bytes before this ..." of a tail. Returns N and the rest of the tail.
+
+    If the tail has no such line, N is 0.
 
     >>> split_tail(text_tail(b"x" * 5_000))[0]
     2998

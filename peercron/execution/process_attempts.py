@@ -144,7 +144,10 @@ class CommandAttempts:
             attempt.unsent = None
 
     def _send_with_lease(self, message: dict[str, Any]) -> bool:
-        """Send a message. If the guardian lacks the lease, send the lease first. Returns False if no guardian runs."""
+        """Send a message to the guardian. Returns False if no guardian runs.
+
+        If the guardian has not been sent the current lease yet, the lease is sent first.
+        """
         self._lease_sent = self._lease_sent or self.guardian.send(self._lease)
         return self.guardian.send(message)
 

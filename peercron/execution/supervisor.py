@@ -62,8 +62,8 @@ class Supervisor:
         self._calls = HttpAttempts(clock, self._handle_start, self._handle_result, self._outputs)
         self._running: dict[tuple[str, int], AttemptSpec] = {}
         self._ended: dict[tuple[str, int], None] = {}
-        #: Held attempts that wait for a call of `release`. A command is added when it is prepared. Any other attempt
-        #: needs no preparation, and is added at its launch.
+        #: Held attempts that wait for a call of `release`. An attempt that runs a command is added once its process is
+        #: prepared. Other attempts need no preparation, and are added at their launch.
         self._ready: dict[tuple[str, int], AttemptSpec] = {}
         #: Set by the node. Called in the event loop with (run id, token) when an attempt begins to wait for `release`.
         self.on_ready: Callable[[str, int], None] = lambda _run_id, _token: None
@@ -206,7 +206,10 @@ class Supervisor:
             self.on_ready(*key)
 
     def _end_held(self, outcome: AttemptState, reason: str, keys: list[tuple[str, int]]) -> None:
-        """End the attempts in `keys` that still wait for their release. Held commands are left to the guardian."""
+        """End the attempts in `keys` that still wait for their release.
+
+        An attempt that runs a command is only removed from `ready` here, because the guardian ends its process.
+        """
         for key in keys:
             spec = self._ready.pop(key, None)
             if spec is not None and not isinstance(spec.task, CommandTask):

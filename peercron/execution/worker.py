@@ -41,8 +41,8 @@ FAILED = 1
 OOM_SCORE = "500"
 #: A job that uses all processors must not keep the node from renewing its lease.
 NICE = 5
-#: After this time without work, a worker imports the client for locks, queues and state in advance, because the import
-#: is slow.
+#: Importing the cluster client (for locks, queues and state) is slow. So a worker that has been idle for this long
+#: imports the client before any job needs it.
 IDLE_S = 0.5
 #: When the job has ended, the worker closes its client, and then ends the asyncio tasks that the job left running. Each
 #: of these two steps may take this long.

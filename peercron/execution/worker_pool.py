@@ -187,7 +187,7 @@ class WorkerPool:
             self._pause_timer = None
 
     def on_guardian_dead(self) -> None:
-        """Forget the workers of a dead guardian, because they have ended, too."""
+        """Forget all waiting workers, and mark running imports as lost. Their processes end with the guardian."""
         self._waiting.clear()
         for scan in self._scans.values():
             if not scan.done():

@@ -31,7 +31,7 @@ _UNSERVED_LABELS: Final = frozenset({"no_leader", "node_down"})
 OWN_FLOW: Final = "="
 #: Size of the cache that maps jobs to their ids in the table `jobs`.
 JOBS_REMEMBERED_MAX: Final = 10_000
-#: A query checks its time limit after this many steps of SQLite's virtual machine.
+#: A query checks its time limit each time SQLite's virtual machine has executed this many steps.
 _STEPS: Final = 100_000
 
 #: Adds a run. If the run is already in the file, only its missing details are added. A row that came from the ledger
@@ -185,7 +185,7 @@ class HistoryFile:
             _replace_gaps(connection, [gap], left)
 
     def trim(self, now_ms: int, keep_ms_of: Callable[[str], int] = lambda _key: 0) -> int:
-        """Delete rows beyond the limits. Returns the number of deleted runs. Slots that got no run count as runs.
+        """Delete rows beyond the limits. Returns how many rows were deleted from the table `runs`.
 
         `keep_ms_of` returns how long the history of a job is kept, given its key. If it returns 0,
         `retention.keep_ms` applies.

@@ -11,13 +11,13 @@ WAITING_MAX: Final = 50_000
 ROWS_PER_WRITE_MAX: Final = 5_000
 #: Maximum number of rows in one page when a node copies the history of another node.
 ROWS_PER_COPY_MAX: Final = 2_000
-#: The node adds rows to the file only while the disk has FREE_BYTES_MIN free, or the fraction FREE_SHARE_MIN of its
-#: size if that is less. This space is reserved for the Raft log, because a node that cannot write its log stops.
+#: The node adds rows to the file only while the disk has enough free space. Enough is the smaller of FREE_BYTES_MIN and
+#: FREE_SHARE_MIN times the disk's size. This space is reserved for the Raft log: a node stops if it cannot write there.
 FREE_BYTES_MIN: Final = 100 << 20
 FREE_SHARE_MIN: Final = 0.05
 #: When the file is larger than its limit, rows are deleted until the data takes only this fraction of the limit.
 TRIMMED_SHARE: Final = 0.95
-#: Size of the page cache of the connection that writes, and the size to which SQLite shrinks its write-ahead log.
+#: Size of the page cache of the writing connection. SQLite also shrinks its write-ahead log to this size.
 CACHE_KIB: Final = 8_192
 #: How many queries may run at the same time, and the time limit of each. Further queries wait.
 QUESTIONS_MAX: Final = 2

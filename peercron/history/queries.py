@@ -18,7 +18,7 @@ _COLUMNS: Final = (
     "jobs.uid, jobs.key, runs.slot_ms, runs.name, manual, runs.outcome, reason, attempts, nodes, started_ms,"
     " runs.ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token"
 )
-#: Matches the last part of a run id if that part is the slot.
+#: Matches a slot in milliseconds. In a run id, the part after the slash is either such a slot or another name.
 _SLOT: Final = re.compile("[0-9]{1,18}")
 _PLACE: Final = "ended_ms, outcome, job, slot_ms, name"
 
@@ -192,7 +192,7 @@ def count_outcomes(connection: sqlite3.Connection, since_ms: int, until_ms: int)
 
 
 def count_jobs(connection: sqlite3.Connection, since_ms: int) -> int:
-    """Count the jobs whose newest slot got its outcome at this instant or later."""
+    """Count the recently active jobs: those whose newest run or slot ended at `since_ms` or later."""
     (count,) = connection.execute(
         "SELECT COUNT(*) FROM jobs WHERE ? <="
         " (SELECT ended_ms FROM runs WHERE job = jobs.id ORDER BY slot_ms DESC, name DESC LIMIT 1)",
@@ -236,7 +236,9 @@ def _first_ended_ms(connection: sqlite3.Connection, key: str) -> int:
 
 
 def dropped_ms(connection: sqlite3.Connection, since_ms: int, jobs: Collection[str] = ()) -> int:
-    """Return the latest instant up to which runs of any of these jobs were deleted, or 0 if it is before `since_ms`.
+    """Return the cutoff up to which runs of these jobs were deleted, or 0 if the cutoff is before `since_ms`.
+
+    Each job has its own cutoff. The latest one is returned.
 
     This covers only runs that were deleted because the history file was too large, or because of the job's own
     `keep.history`. For runs that were deleted because of --keep-history, see `too_old_ms`.

@@ -1,4 +1,7 @@
-"""Deletes rows that are too old and, if the file is too large, the oldest rows of the jobs with the most rows."""
+"""Keeps the history file within its age limit and its size limit.
+
+If the file is too large, the jobs with the most rows lose their oldest rows.
+"""
 
 from __future__ import annotations
 
@@ -15,10 +18,10 @@ _ROUNDS_MAX: Final = 5
 
 
 def trim_by_age(connection: sqlite3.Connection, before_ms: int, own_before_ms: Mapping[int, int]) -> int:
-    """Delete everything that ended before this instant. Returns the number of deleted runs.
+    """Delete everything that ended before `before_ms`. Returns the number of deleted runs.
 
-    `own_before_ms` has the cutoffs of jobs with their own `keep.history`, by id in the table `jobs`. For these jobs, it
-    applies instead of `before_ms`.
+    A job with its own `keep.history` has its own cutoff instead of `before_ms`. `own_before_ms` maps the id of each
+    such job (in the table `jobs`) to that cutoff.
     """
     own = json.dumps([*own_before_ms])
     condition = "ended_ms < ? AND job NOT IN (SELECT value FROM json_each(?)) ORDER BY ended_ms"
@@ -128,9 +131,9 @@ def _delete_oldest(connection: sqlite3.Connection, job: int, excess: int) -> int
 def _delete_jobs_without_runs(connection: sqlite3.Connection) -> None:
     """Delete the jobs that have no runs left, except those that queries still need.
 
-    A job's `dropped_ms` says up to when its runs were deleted. The table `about` has a `dropped_ms` for the whole
-    file. If the job's `dropped_ms` is the later one, the job is kept, so that queries can report its deleted runs as
-    missing.
+    Runs are deleted up to a cutoff, which is stored as `dropped_ms`: in `jobs` for each job, and in `about` for the
+    whole file. A job stays if its own cutoff is later than that of the file. Queries need the job's cutoff to report
+    its deleted runs as missing.
     """
     connection.execute(
         "DELETE FROM jobs WHERE NOT EXISTS (SELECT 1 FROM runs WHERE runs.job = jobs.id)"

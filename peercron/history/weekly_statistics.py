@@ -17,8 +17,8 @@ _TIMED: Final = "outcome = 0 AND started_ms IS NOT NULL"
 #: The percentiles of a week are computed from at most about this many successful runs. If there are more, a sample is
 #: used.
 SAMPLE: Final = 10_000
-#: A hash of the slot decides whether a run is in the sample. The hash multiplies the slot by this number, so that the
-#: sample has runs from the whole week.
+#: Multiplier in the hash of a run's slot. The hash decides whether the run is in the sample, and so spreads the sample
+#: over the whole week.
 _SPREAD: Final = 40_503
 _OF_JOB: Final = "job IN (SELECT id FROM jobs WHERE key = ?) AND slot_ms BETWEEN ? AND ?"
 

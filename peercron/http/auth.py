@@ -39,8 +39,8 @@ RUN_SCOPES: Final = allowed((Scope.DATA,))
 CALLER: web.RequestKey[str] = web.RequestKey("caller", str)
 GET_A_TOKEN: Final = "ask an administrator of the cluster for a token (peercron token create)"
 SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
-#: A node that has just started may not know yet that the cluster has tokens. So before its first write, it tries to
-#: catch up with the cluster: at most CATCH_UP_TRIES times, each time at most this long.
+#: A node that has just started may not know yet that the cluster has tokens. So it catches up with the cluster before
+#: it accepts its first write request. It tries at most CATCH_UP_TRIES times, and each try takes at most CATCH_UP_S.
 CATCH_UP_S: Final = 0.4
 CATCH_UP_TRIES: Final = 3
 #: How long a request waits in a read barrier for the newest tokens. A token that is still unknown then is rejected.
@@ -53,9 +53,9 @@ class TokenSync:
     def __init__(self) -> None:
         #: True: this node has caught up since it started. Before that, it may not know the tokens.
         self.caught_up = False
-        #: The look-up that runs now. None or a finished task: no look-up runs.
+        #: The task that is looking up the newest tokens now. None or a finished task: no look-up is running.
         self._current: asyncio.Task[None] | None = None
-        #: The next look-up, which starts when the running one has ended.
+        #: The task for the next look-up of tokens. It waits until `_current` has ended.
         self._next: asyncio.Task[None] | None = None
 
     async def look_up(self, node: NodePort) -> None:
@@ -105,17 +105,18 @@ async def authorize(request: web.Request, scope: Scope) -> None:
     node = node_of(request)
     request[REQUIRED_SCOPE] = scope
     if not request.app[TOKEN_SYNC].caught_up and request.method not in SAFE_METHODS and not node.access().required:
-        # Only writes need this, because linearizable reads are checked again after their read barrier.
+        # Catch up only for a write. A linearizable read catches up anyway, in its read barrier, and its token is
+        # checked again after that.
         await _catch_up(request)
     try:
         authorize_again(request)
     except Refused as refused:
         if refused.code != "unauthenticated" or (node.access().tokens and not is_token(bearer_token(request))):
             raise
-        # The request may be valid all the same, because this node may not know the newest tokens:
-        # - Another node may have created the token just now.
-        # - This node may have just started, and its log may have an entry that restores a snapshot or revokes the last
-        #   token. Until the node has applied this entry, it may know no valid token, and refuse every request.
+        # This node may have refused a valid request, because its list of tokens can be out of date in two ways:
+        # - Another node has created the token just now.
+        # - This node has just started and is still applying its log. It may know no valid token yet, and so refuse
+        #   every request. A later entry of the log can change that: it restores a snapshot, or revokes the last token.
         await request.app[TOKEN_SYNC].look_up(node)
         if node.access().required and not node.access().tokens:
             raise NoLeader("this node has just started and does not know the access tokens yet") from None
@@ -169,7 +170,7 @@ def caller_of(request: web.Request) -> str:
 
 
 def bearer_token(request: web.Request) -> str:
-    """Return the bearer token of the request, or an empty text."""
+    """Return the bearer token of the request, or "" if it has none."""
     scheme, _, token = request.headers.get("Authorization", "").partition(" ")
     return token.strip() if scheme.lower() == "bearer" else ""
 

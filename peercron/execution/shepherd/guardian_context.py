@@ -16,7 +16,8 @@ class GuardianContext(NamedTuple):
     #: Descriptor of the lock file. The lock is free when neither the guardian nor a shepherd has this file open.
     lock: int
     lease: Lease
-    #: The guardian's original oom_score_adj. None: the guardian could not lower it.
+    #: The guardian lowers its own oom_score_adj when it starts. This is the value from before, which commands get.
+    #: None: the guardian could not lower its value.
     oom_score: str | None
     #: Folder in which a shepherd may create a cgroup. Empty: this node is not allowed to create cgroups.
     cgroups: str = ""

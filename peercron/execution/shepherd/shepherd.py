@@ -42,8 +42,8 @@ from peercron.execution.shepherd.spawn import CannotSpawn, can_spawn, spawn_comm
 from peercron.execution.shepherd.wait_for_background import stay_with_background
 from peercron.execution.termination import Termination
 
-#: Linux's default limit for the capacity of a pipe. When the shepherd drains the output pipe at the end of an attempt,
-#: it stops after about this many bytes, because a background process could keep writing for ever.
+#: By default, Linux lets a pipe grow to at most this size. At the end of an attempt, the shepherd reads only about this
+#: many more bytes from the output pipe, because a background process could keep writing for ever.
 PIPE_BYTES_MAX = 1024 * 1024
 
 
@@ -55,7 +55,8 @@ class ShepherdContext(NamedTuple):
     identity: tuple[int, int]
     #: The file descriptor from `host_processes.child_exit_pipe`. It becomes readable when a child exits.
     child_exits: int
-    #: None: the kernel cannot send death signals. Then the shepherd starts every command with a fork, which is slower.
+    #: Makes the kernel kill the command if this shepherd dies. None: the kernel does not support this. Then the
+    #: shepherd starts every command with a fork, which is slower.
     death_signal: DeathSignal | None
 
 
@@ -125,13 +126,14 @@ class Shepherd:
         self._kill_at = math.inf
         #: (why the command failed, exit code to report). None: the result is derived from the exit status alone.
         self._failure: tuple[str, int | None] | None = None
-        #: Set if this shepherd itself ended the attempt or did not start it: the reason. Otherwise empty.
+        #: Why this shepherd itself ended the attempt, or why it did not start the attempt. Empty: neither happened.
         self._end_reason = ""
-        #: True: `_end_reason` says that this node does not have the job class, or the application that must run it.
+        #: True: this node lacks the job class, or lacks the application that must run the job. `_end_reason` has the
+        #: details.
         self._class_missing = False
         #: Text for users about the processes that were alive when the command exited.
         self._left_behind = ""
-        #: True: the processes that the command has left behind go on after the attempt.
+        #: True: the command has left background processes, and they may keep running after the attempt has ended.
         self._released = False
 
     def run(self) -> bool:
@@ -406,7 +408,8 @@ class Shepherd:
     def _handle_guardian_message(self, message: dict[str, Any]) -> None:
         if "kill_at" in message:
             self._kill_at = min(self._kill_at, message["kill_at"])
-            self._start_pipe.close()  # if the command still waits for its start, it exits now, not at `kill_at`
+            # If the forked child still waits to start the command, closing the pipe makes it exit at once.
+            self._start_pipe.close()
         elif "go" in message:
             self._let_start()
         else:

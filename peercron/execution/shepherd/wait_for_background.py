@@ -1,4 +1,4 @@
-"""Lets a shepherd stay with the processes that its command has left in the background, after the attempt has ended.
+"""Keeps a shepherd alive after its attempt has ended, until the command's background processes have exited.
 
 Without the shepherd, these processes would become children of the guardian, which ends children that it does not know.
 The shepherd also reads and drops their output, so that they neither block nor get SIGPIPE.
