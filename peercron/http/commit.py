@@ -84,7 +84,7 @@ async def wait_applied(node: NodePort, done: Done) -> None:
 
 
 async def was_committed_before(request: web.Request) -> bool:
-    """Return whether an earlier try of this request has committed the command that this try would commit next."""
+    """Return True if the next command of this request was already committed by an earlier try of the request."""
     node = node_of(request)
     if "Idempotency-Since" in request.headers:  # a retry: catch up first, to see what the first try has done
         await node.read_barrier(TIMEOUT_S)
@@ -93,9 +93,10 @@ async def was_committed_before(request: web.Request) -> bool:
 
 
 async def once_of(request: web.Request) -> Once | None:
-    """Return the `Once` with which the cluster deduplicates the next command of this request if the client retries.
+    """Return a `Once` for the next command of this request, or None if the request has no Idempotency-Key.
 
-    Call this once before each command of the request. Returns None if the request has no Idempotency-Key.
+    The `Once` keeps the cluster from applying the command twice if the client retries. Call this function exactly one
+    time before each command of the request.
     """
     key = idempotency_key(request)
     if key is None:

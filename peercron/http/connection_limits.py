@@ -23,8 +23,8 @@ log = logging.getLogger(__name__)
 #: Maximum number of connections. They may use at most half of the file descriptors of this process.
 CONNECTIONS_MAX: Final = 8_192
 DESCRIPTORS_SHARE: Final = 2
-#: When the connection limit is reached, the server closes connections that wait for their clients. It closes at most
-#: 1/16 of the limit at a time.
+#: When the connection limit is reached, the server closes connections that are idle or have not received their whole
+#: request. It closes at most 1/16 of the limit at a time.
 CLOSED_SHARE: Final = 16
 #: Time limit for a client to send the request line and all headers. For the first request, it starts when the client
 #: connects. For each later request, it starts with the request's first byte.
@@ -166,7 +166,7 @@ class Connections:
 
 
 def connections_max() -> int:
-    """Return how many connections this process can serve and still open its own files."""
+    """Return the connection limit. It leaves this process enough file descriptors for its own files."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return CONNECTIONS_MAX

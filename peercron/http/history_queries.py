@@ -22,7 +22,7 @@ SINCE_MS: Final = 24 * 3_600_000
 
 
 def now_ms(request: web.Request) -> int:
-    """Return the time of the cluster or of this node's clock, whichever is later."""
+    """Return the current time in ms: the later of this node's wall clock and the time in the replicated state."""
     return max(node_of(request).state.now_ms, request.app[CLOCK].wall_ms())
 
 

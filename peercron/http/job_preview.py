@@ -81,7 +81,7 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
     if isinstance(trigger, ManualTrigger) and not definition.after and not definition.queue:
         yield "no schedule and no other trigger: the job runs only by hand, with `peercron job run`"
     if definition.notify != NOBODY and not definition.notify.to:
-        yield "notify: without `to`, nobody gets alerts; a job with its own `notify` does not use that of [defaults]"
+        yield "notify: without `to`, nobody gets alerts; a job's own `notify` replaces the one in [defaults]"
     if unknown := [name for name in definition.notify.to if name not in state.channels]:
         yield f"notify: there is no channel {unknown[0]}; `peercron channel set {unknown[0]} …` creates it"
     if definition.mailto and (wrong := invalid_address(definition.mailto)) is not None:
@@ -96,9 +96,9 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
 
 
 def _notes_on_flows(state: ClusterState, definition: Definition) -> Iterator[str]:
-    """Yield notes on a job with `after`.
+    """Yield warnings about two keys of a job that has `after`.
 
-    They warn if the job's overlap policy may skip runs, or if its `flow` key applies only when it is run by hand.
+    With `overlap` = "forbid", runs may be skipped. `flow` has an effect only when someone runs the job by hand.
     """
     if definition.after and definition.overlap is Overlap.FORBID:
         yield (
@@ -106,7 +106,10 @@ def _notes_on_flows(state: ClusterState, definition: Definition) -> Iterator[str
             'with overlap = "queue_all" it waits'
         )
     if len(definition.after) == 1 and definition.flow != SIDE_BY_SIDE:
-        yield f"flow: applies only to the job that begins a flow; {definition.name} begins one only if run by hand"
+        yield (
+            "flow: this key applies only to the job that begins a flow; "
+            f"{definition.name} has `after`, so it begins a flow only when you run it by hand"
+        )
 
 
 def _fate_of_late_slot(definition: Definition, late_ms: int) -> str:
@@ -123,7 +126,7 @@ def _fate_of_late_slot(definition: Definition, late_ms: int) -> str:
 def _notes_on_clock_changes(trigger: Trigger, now_ms: int) -> Iterator[str]:
     """Yield a note if a slot in the next year falls into local time that a clock change (DST) skips.
 
-    Jobs whose hour field begins with * get no warning, because they lose only one of many slots.
+    There is no note if the hour field of the cron expression begins with *: such a job has many other slots that day.
     """
     if not isinstance(trigger, CronTrigger) or picks_by_uid(trigger.expression):
         return

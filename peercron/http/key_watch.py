@@ -108,7 +108,7 @@ def is_watch(request: web.Request) -> bool:
     if text not in ("0", "1"):
         raise BadRequest("query.watch", f"{text!r}: must be 1 or 0")
     if text == "1" and {"index", "wait", "limit", "after"} & request.query.keys():
-        message = "must not be combined with index, wait, limit or after; use from and prefix"
+        message = "must not be combined with `index`, `wait`, `limit` or `after`; use `from` and `prefix` instead"
         raise BadRequest("query.watch", message)
     if text == "0" and "from" in request.query:
         raise BadRequest("query.from", "needs watch=1; without watch, use index")

@@ -28,7 +28,8 @@ from peercron.http.request_parameters import TIMEOUT_S
 #: request again, to any node. The cluster recognizes the request by its field `request` or its Idempotency-Key. If the
 #: client sent neither, its waiter is removed at once.
 RECONNECT_S: Final = 2.0
-#: If less than this share of a lock's TTL may be left when the wait ends, the node renews the lock before it responds.
+#: A client gets its lock with at least this share of the TTL left. If the node cannot be sure of that after the wait,
+#: it renews the lock before it responds.
 FRESH_SHARE: Final = 0.8
 #: Pause between two tries to remove an abandoned waiter.
 RETRY_PAUSE_S: Final = 0.2
@@ -112,9 +113,9 @@ class _LockAcquisition:
     async def _wait(self, waiting: Waiting) -> Granted | None:
         """Wait in the queue until the lock is granted. Leave the queue at the timeout, or if the client disconnects.
 
-        Returns None if the client has sent the same request again, and the grant belongs to that newer try. The lock
-        would be released if the newer try's connection broke. So the caller must propose the command again, which
-        transfers the grant to this try.
+        Returns None if the client has repeated the request, and the lock was granted to the repeated request. The
+        caller must then propose the command again, which moves the grant to this request. Otherwise the client would
+        lose the lock if the connection of the repeated request broke.
         """
         lock_request, until_s = self._lock_request, self._started_s + self._lock_request.wait_s
         leave = ForsakeLock(
@@ -167,7 +168,7 @@ class _LockAcquisition:
         )
 
     async def _renew_if_needed(self, token: int) -> HeldLock:
-        """Renew the grant if it has a TTL, and less than FRESH_SHARE of the TTL may be left.
+        """Renew the grant, unless it has no TTL or at least FRESH_SHARE of its TTL is certain to be left.
 
         If the client has sent the request more than once, always renew the grant: it may be from an earlier try.
         """
@@ -180,9 +181,9 @@ class _LockAcquisition:
         return HeldLock(token, await self._node.renew(token, TIMEOUT_S) + int(waited_ms))
 
     def _was_granted_after_waiting(self, token: int) -> bool:
-        """Return whether the lock was granted during this request.
+        """Return True if it is certain that the lock was granted after this request arrived.
 
-        If the client has sent the request more than once, the answer is False, because the grant may be older.
+        Returns False if the client has sent the request more than once: an earlier try may have got the grant.
         """
         grant = self._node.state.lock_grants.get(self._lock_request.key, {}).get(token)
         return grant is not None and grant.waiter == grant.served
@@ -197,7 +198,7 @@ def _session_of(node: NodePort) -> tuple[str, int]:
 def _granted_token(state: ClusterState, lock_request: LockRequest) -> int:
     token = state.lock_requests.get(lock_request.key, {}).get(lock_request.command.claim.request, 0)
     if token not in state.lock_grants.get(lock_request.key, {}):
-        # This node's session or the client session has ended. The waiters of a session end with the session.
+        # The cluster has removed the waiter, because this node's session or the client session has ended.
         raise Refused("stale_session", f"the request lost its place in the queue of lock {lock_request.key}; try again")
     return token
 
@@ -223,7 +224,7 @@ class AbandonedWaiters:
         for _ in range(TRIES_MAX):
             try:
                 await self._node.propose(command, TIMEOUT_S)
-            except Refused:  # the waiter has gone, or belongs to a newer request
+            except Refused:  # the waiter is already gone, or the client has repeated its request and still waits
                 return
             except ProposalError:
                 await asyncio.sleep(RETRY_PAUSE_S)

@@ -31,14 +31,14 @@ _IMPORT_ADVICE: Final = "correct the module or the job, then: peercron reload"
 EXPLANATIONS: Final[Mapping[str, Explanation]] = {
     "peer_refused": Explanation(
         "a connection with {origin} failed: {reason}",
-        "if the reason has no advice, compare --secret-file, --cluster and the certificates of both nodes",
+        "unless the error says what to do, compare --secret-file, --cluster and the certificates of both nodes",
     ),
-    "rejected_by_member": Explanation("member {peer} rejects this node: {reason}", "follow the advice in the reason"),
+    "rejected_by_member": Explanation("member {peer} rejects this node: {reason}", "follow the advice in the error"),
     "import_failed": Explanation("cannot import {module_name}: {reason}", _IMPORT_ADVICE, lasts=True),
     "import_refused": Explanation("the jobs of {owner} were not applied: {reason}", _IMPORT_ADVICE, lasts=True),
     "import_waits": Explanation("the jobs of {owner} are not applied yet: {reason}", "upgrade the other nodes"),
     "import_skipped": Explanation(
-        "{job} of --import was not applied: {reason}",
+        "job {job} from an --import module was not applied: {reason}",
         "if the code of the job has moved from one module to another: peercron job rm {job} && peercron reload; "
         "otherwise rename the job in its module",
         lasts=True,

@@ -63,7 +63,9 @@ def _settings(where: str, node: NodePort) -> Iterator[Finding]:
     settings = node.settings
     if not node.access().required and not is_loopback(split_address(settings.http)[0]):
         what = f"no access token is set: anyone who can reach {settings.http} can run commands on all nodes"
-        yield warning("no_tokens", where, what, "peercron token create NAME --scope admin, then one for each program")
+        yield warning(
+            "no_tokens", where, what, "run `peercron token create NAME --scope admin`, then create a token per program"
+        )
     for warned in settings.warnings:
         if warned.code != OPEN_HTTP:  # the finding `no_tokens` replaces this warning
             yield warning("insecure", where, warned.text, "change the start options of the node")
@@ -101,7 +103,7 @@ def _mail(where: str, node: NodePort) -> Iterator[Finding]:
     users += [f"channel {name}" for name, each in node.state.channels.items() if each.kind is ChannelKind.MAIL]
     if users:
         named = ", ".join(users[:USERS_NAMED]) + ", …" * (len(users) > USERS_NAMED)
-        what = f"this host has no program sendmail, so the node cannot send the mail of: {named}"
+        what = f"this host has no sendmail program, so the node cannot send mail for: {named}"
         yield warning("no_sendmail", where, what, "install sendmail, or start the node with --smtp HOST:PORT")
 
 

@@ -30,8 +30,8 @@ from peercron.tls.certificates import NodeCertificates
 log = logging.getLogger(__name__)
 
 LOOK_EVERY_S: Final = 1.0
-#: The first reachable node by name sends the alert after this time without a leader. Each later node waits NEXT_NODE_S
-#: longer than the one before it.
+#: How long the cluster must be without a leader before the alert is sent. The reachable nodes take turns in the order
+#: of their names: the first waits this long, and each later one waits NEXT_NODE_S longer than the one before it.
 TOLD_AFTER_S: Final = 60.0
 NEXT_NODE_S: Final = 20.0
 #: Pause before a message is sent again to the channels that have not accepted it.
@@ -53,7 +53,8 @@ class OutageAlerts:
         self._next_try_s = 0.0
         #: Channels that have accepted this node's alert about the outage.
         self.told: tuple[str, ...] = ()
-        #: Start of an earlier outage, as wall clock in ms -> channels that must still be told that it has ended.
+        #: For each outage that has ended, the channels that still need a recovery message. The key is the start of the
+        #: outage, as wall clock in ms.
         self._ended: dict[int, tuple[str, ...]] = {}
 
     async def look(self) -> None:
@@ -85,7 +86,7 @@ class OutageAlerts:
         self._next_try_s = now_s + RETRY_S
 
     async def _tell_ends(self) -> None:
-        """Send a recovery message for each ended outage to the alerted channels that have not accepted one yet."""
+        """Send the pending recovery messages. A message stays pending until its channel accepts it or is deleted."""
         for since_ms, channels in tuple(self._ended.items()):
             accepted = await self._send(NoticeKind.RECOVERED, channels, since_ms)
             left = [name for name in channels if name not in accepted and name in self._node.state.channels]

@@ -39,7 +39,7 @@ LINES_MAX: Final = 10_000
 
 @dataclass(slots=True)
 class Failure:
-    """Since when the outputs of a job cannot be mailed, and why."""
+    """A failure to mail the outputs of a job: when it began, and its reason."""
 
     since_ms: int
     reason: str

@@ -51,7 +51,8 @@ class ProblemWatcher:
 
     def __init__(self, node: NodePort, clock: Clock, certificates: NodeCertificates | None) -> None:
         self._node, self._clock, self._certificates = node, clock, certificates
-        #: Problem id -> monotonic time since which this node and the replicated state disagree on whether it is open.
+        #: Problems that have begun or ended, but whose change is not in the replicated state yet. Maps the id of each
+        #: to the monotonic time at which this node noticed the change.
         self._differs_since_s: dict[str, float] = {}
 
     async def look(self) -> None:

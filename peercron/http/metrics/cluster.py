@@ -75,8 +75,9 @@ def _runs(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:
     created = dict.fromkeys(("schedule", "hand", "event"), 0) | statistics.created
     yield counters(
         "peercron_runs_created",
-        "Runs that were created. hand: by a request. event: by an event, or to repeat an earlier run or flow. "
-        "schedule: all others, including later steps of flows.",
+        "Runs that were created, by cause. The cause is `hand` if a request created the run. It is `event` if an event "
+        "created the run, or if the run repeats an earlier run or flow. It is `schedule` for all other runs, including "
+        "later steps of flows.",
         ("by",),
         by_one_label(created),
     )
@@ -85,13 +86,14 @@ def _runs(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:
     }
     yield counters(
         "peercron_runs_finished",
-        f"Runs that have ended, by job and outcome. Only {COUNTED_JOBS_MAX} jobs are named; the rest is `other`.",
+        f"Runs that have ended, by job and outcome. At most {COUNTED_JOBS_MAX} jobs have their own series; "
+        "the rest are summed as `other`.",
         ("namespace", "job_name", "outcome"),
         ended,
     )
     yield gauges(
         "peercron_job_last_success_timestamp_seconds",
-        "Unix time at which a run of the job last succeeded, for the jobs that peercron_runs_finished_total names.",
+        "Unix time of the job's last success. Only for jobs with their own series in peercron_runs_finished_total.",
         ("namespace", "job_name"),
         {job: at_ms / MS_PER_S for job, at_ms in statistics.succeeded_ms.items()},
     )
@@ -110,7 +112,8 @@ def _runs(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:
     )
     yield counters(
         "peercron_attempts_finished",
-        "Attempts that have ended, by outcome. lost: without a result, for example because their node failed.",
+        "Attempts that have ended, by outcome. The outcome `lost` means that the attempt gave no result, "
+        "for example because its node failed.",
         ("outcome",),
         by_one_label(dict.fromkeys(sorted(ENDS), 0) | statistics.attempts),
     )
@@ -137,7 +140,7 @@ def _queues(state: ClusterState, statistics: Statistics, now_ms: int) -> Iterato
     yield gauge("peercron_queues", "Queues.", len(state.queues))
     yield gauges(
         "peercron_queue_items",
-        f"Items, by queue. Only {QUEUES_SHOWN_MAX} queues are named; the rest is `other`.",
+        f"Items, by queue. At most {QUEUES_SHOWN_MAX} queues have their own series; the rest are summed as `other`.",
         labels,
         items,
     )
@@ -154,7 +157,7 @@ def _queues(state: ClusterState, statistics: Statistics, now_ms: int) -> Iterato
     ages = {(queue.namespace, queue.name): _oldest_age_s(state, queue, now_ms) for queue in shown}
     yield gauges(
         "peercron_queue_oldest_item_age_seconds",
-        "Age of the oldest item that is not delayed. The age of a delayed item starts when its delay ends.",
+        "Age of the oldest item. An item with a delay counts only after the delay, and its age starts then.",
         labels,
         ages,
     )
@@ -198,5 +201,8 @@ def _locks(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:
     )
     yield gauge("peercron_keys", "Keys in the shared state.", state.key_count)
     yield counters(
-        "peercron_events", "Events, by kind of object and what happened to it.", ("kind", "what"), statistics.events
+        "peercron_events",
+        "Events, by the kind of object (`kind`) and by what happened to the object (`what`).",
+        ("kind", "what"),
+        statistics.events,
     )

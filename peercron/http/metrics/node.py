@@ -56,7 +56,7 @@ def _node(node: NodePort, status: dict[str, Any]) -> Iterator[Metric]:
     free_bytes = _free_bytes(node.settings.data_dir)
     yield gauge("peercron_data_dir_free_bytes", "Free space on the disk of the data directory.", free_bytes)
     checks = {name: float(passed) for name, passed, _ in node.ready()}
-    yield gauges("peercron_ready", "1 if the check of /readyz passes, else 0.", ("check",), by_one_label(checks))
+    yield gauges("peercron_ready", "Each /readyz check: 1 if it passes, else 0.", ("check",), by_one_label(checks))
 
 
 def _certificate(certificates: NodeCertificates | None, now_ms: int) -> Metric:
@@ -100,7 +100,7 @@ def _consensus(node: NodePort, current: Gauges, status: dict[str, Any], now_ms: 
     )
     yield gauge(
         "peercron_state_index",
-        "Index of this node's state, as in the header Peercron-Index. Log entries have other indexes.",
+        "Index of this node's state, as in the header Peercron-Index. It is not an index of the Raft log.",
         node.state.index,
     )
     yield gauge("peercron_proposals_pending", "Proposals of this node that have no result yet.", current.pending)
@@ -117,7 +117,7 @@ def _counters(own: Counters) -> Iterator[Metric]:
     outcomes = dict.fromkeys(("done", "refused", "no_leader", "busy", "unknown_outcome"), 0)
     yield counters(
         "peercron_proposals",
-        "Proposals of this node, by outcome. unknown_outcome: they may have been applied.",
+        "Proposals of this node, by outcome. A proposal with `unknown_outcome` may have been applied.",
         ("outcome",),
         by_one_label(outcomes | own.proposals),
     )
@@ -126,7 +126,7 @@ def _counters(own: Counters) -> Iterator[Metric]:
         "peercron_log_fsync_duration_seconds", "Time to write entries to the log and sync it to disk.", own.flush_s
     )
     yield histogram(
-        "peercron_event_loop_lag_seconds", "How late the event loop runs the timer of the consensus.", own.lag_s
+        "peercron_event_loop_lag_seconds", "Lag of the event loop: how late the Raft timer fires.", own.lag_s
     )
     written = dict.fromkeys(("written", "failed"), 0) | own.snapshots
     yield counters("peercron_snapshots", "Snapshots of this node, by outcome.", ("outcome",), by_one_label(written))

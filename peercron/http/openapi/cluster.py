@@ -139,7 +139,7 @@ OPERATIONS: Final = {
     "GET /v1/doctor": Operation(
         "diagnose",
         {200: Diagnosis},
-        parameters={"scope": choice("node: only problems of the answering node", *SCOPES, default="all")},
+        parameters={"scope": choice("with `node`, list only the answering node's problems", *SCOPES, default="all")},
         missing_errors=frozenset({503}),
     ),
     "GET /openapi.json": Operation(

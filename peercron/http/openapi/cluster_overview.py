@@ -100,8 +100,8 @@ class JobSummary(JsonObject):
     paused_until: when the job resumes automatically; missing unless the job is paused for a limited time
     pause_note: note about the pause; missing: there is none
     paused_by: who paused the job; missing: not known
-    recent: the most recent slots, the newest last, each as [id, slot, outcome]; to get the full run id, join the job's
-        `uid` and id with a slash, using slot instead of id if id is empty
+    recent: the most recent slots, the newest last, each as [id, slot, outcome]; the full run id is `{uid}/{id}`, or
+        `{uid}/{slot}` if id is empty
     last_duration_ms: duration of the last run that ended; null if that run never started, or no run has ended yet
     """
 

@@ -34,14 +34,14 @@ _MORE_HEADERS: Final = {
     "WWW-Authenticate": ("string", "Bearer"),
     "Peercron-Log": (
         "string",
-        "source of the text; file: the output file; tail: the end of the output, which the cluster keeps",
+        "`file` if the text is from the output file; `tail` if it is the end of the output, which the cluster keeps",
     ),
 }
 #: Status of an error response -> its additional header.
 _ERROR_HEADERS: Final = {401: "WWW-Authenticate", 429: "Retry-After", 503: "Retry-After"}
 #: A parameter in a path: {name} or {name:pattern}. The pattern may contain braces.
 _PATH_PARAMETER: Final = re.compile(r"\{(\w+)(?::((?:[^{}]|\{[^{}]*\})+))?\}")
-#: A line of a docstring that describes a field.
+#: Matches the description of one field in a docstring, such as "ttl: lifetime".
 _FIELD: Final = re.compile(r"(\w+): (.+)")
 #: The line break and the indentation between two lines that describe the same field.
 _CONTINUED: Final = re.compile(r"\n +")
@@ -57,7 +57,7 @@ def document(routes: Iterable[Route]) -> Schema:
         "info": {
             "title": "peercron",
             "version": __version__,
-            "summary": "Distributed cron: equal peers, no external store, any majority keeps planned work going.",
+            "summary": "Distributed cron without an external store. Jobs run as long as a majority of the nodes is up.",
             "description": _ABOUT,
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
@@ -70,7 +70,8 @@ def document(routes: Iterable[Route]) -> Schema:
 
 _ABOUT: Final = (
     "Every node serves the whole API. Every GET route also supports HEAD. Any path can return 404 and 405. Errors are "
-    "problem+json, except the status 503 of /livez and /readyz, and the response to a request that is not valid HTTP."
+    "problem+json, with two exceptions: a 503 from /livez or /readyz, and the response to a request that is not valid "
+    "HTTP."
 )
 
 
@@ -230,7 +231,7 @@ def _anything(kind: Any) -> Schema:
 
 
 def _with_field_descriptions(part: Schema) -> Schema:
-    """Move the descriptions of the fields from the object's description to the fields."""
+    """Return the schema with each `field: text` line moved from the object's description to that field's schema."""
     properties = part.get("properties", {})
     head, _, lines = part.get("description", "").partition("\n\n")
     for line in _CONTINUED.sub(" ", lines).splitlines():

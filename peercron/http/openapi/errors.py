@@ -12,8 +12,8 @@ from peercron.http.openapi.field_types import Count, JsonObject
 from peercron.http.openapi.operation import Operation, content_of
 from peercron.http.request_parameters import Route
 
-#: HTTP status -> error codes that its responses can have in addition to those in STATUS. `http` is the code of all
-#: errors of aiohttp that have no code of their own.
+#: Maps an HTTP status to further error codes, which STATUS does not list for that status. The code `http` is the
+#: fallback for errors that aiohttp raises.
 _MORE: Final[dict[int, tuple[str, ...]]] = {
     400: ("bad_request", "http"),
     401: ("stale_token",),
@@ -57,8 +57,8 @@ class Problem(JsonObject):
     code: name of the error, for programs
     retryable: true if nothing has changed and the same request may succeed later
     errors: parts of the request that are wrong
-    index: only with the code `compacted`, which means that some changes were dropped; list everything again, then
-        continue from this index
+    index: present only if `code` is `compacted`, which means that the cluster no longer has some of the requested
+        changes; the client must list everything again, and then ask for the changes after this index
     """
 
     type: Annotated[str, Meta(pattern="^urn:peercron:problem:")]

@@ -60,7 +60,7 @@ Base64 = Annotated[
 #: Value of a field `expires_in`: seconds, counted from when the request was sent.
 ExpiresIn = Annotated[float, Meta(ge=0)]
 Count = Annotated[int, Meta(ge=0, le=JSON_INTEGER_MAX)]
-#: A whole number from 1, such as a revision, a fencing token, or the id of an item or of a session.
+#: A positive integer, such as a revision, a fencing token, or the id of an item or of a session.
 Number = Annotated[int, Meta(ge=1, le=JSON_INTEGER_MAX)]
 #: "namespace/name".
 Key = Annotated[str, Meta(pattern="^[^/]+/.+$")]

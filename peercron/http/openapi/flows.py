@@ -46,10 +46,10 @@ class FlowView(JsonObject):
 
     id: id of its first run
     job: job of its first run
-    slot: milliseconds since 1970; all its runs have this slot
+    slot: the slot that all runs of the flow share, in milliseconds since 1970
     timezone: time zone in the schedule of its first job; UTC if there is none
     state: "skipped" means that nothing failed, but a step did not run, for example because its job was paused
-    reason: says which step has caused the state, and how; empty if the flow has succeeded
+    reason: why the flow is in this state, and which step is the cause; empty if the flow has succeeded
     params: values that it was started with; each step gets them
     started_at: start of its first run; null: that run has not started
     duration_ms: from its start to its end; null: it has not started, or has not ended

@@ -176,7 +176,7 @@ async def test_a_node_that_cannot_send_the_mail_of_jobs_and_channels_is_found(
     (finding,) = (await site.get("/v1/doctor?scope=node")).json["findings"]
     assert (finding["check"], finding["what"]) == (
         "no_sendmail",
-        "this host has no program sendmail, so the node cannot send the mail of: 1 job, channel ops",
+        "this host has no sendmail program, so the node cannot send mail for: 1 job, channel ops",
     )
     site.node.settings = replace(site.node.settings, smtp="mail:25")
     assert await found(site) == {}
