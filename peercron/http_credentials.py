@@ -1,7 +1,7 @@
-"""The credentials for HTTP: access tokens, the credential of root, and the credential of a run.
+"""The credentials for HTTP: access tokens, the root credential, and the credential of a run.
 
 - An access token is random and too long to guess. The cluster stores only its digest.
-- The credential of root needs no token and no leader. It is signed with the cluster's secret. If the cluster has none,
+- The root credential needs no token and no leader. It is signed with the cluster's secret. If the cluster has none,
   it is signed with the secret in a node's data directory. Only nodes and their operators have these secrets. The
   credential expires after some minutes, because it may be intercepted.
 - The credential of a run is signed with the same secret and names one attempt.
@@ -20,7 +20,7 @@ TOKEN_BYTES: Final = 20
 #: The format of a token, which secret scanners can search for.
 TOKEN_PATTERN: Final = r"pcr_[0-9a-f]{40}"
 ROOT: Final = "pcr_root_"
-#: How long a credential of root is valid. This is also how far the clock of its creator may differ from the clock of
+#: How long a root credential is valid. This is also how far the clock of its creator may differ from the clock of
 #: the node that checks it.
 ROOT_MS: Final = 300_000
 _TOKEN = re.compile(TOKEN_PATTERN)
@@ -55,12 +55,12 @@ def is_token(text: str) -> bool:
 
 
 def root_credential(secret: bytes, cluster: str, now_ms: int) -> str:
-    """Return a credential of root that is valid for ROOT_MS. `cluster` is the name of the cluster."""
+    """Return a root credential that is valid for ROOT_MS. `cluster` is the name of the cluster."""
     return _sign_root(secret, cluster, now_ms + ROOT_MS)
 
 
 def is_root_credential(text: str, secret: bytes, cluster: str, now_ms: int) -> bool:
-    """Return whether the text is a valid credential of root. Compares in constant time.
+    """Return whether the text is a valid root credential. Compares in constant time.
 
     Always returns False if the secret is empty.
     """

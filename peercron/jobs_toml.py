@@ -25,7 +25,7 @@ _ESCAPES = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "\t": "\\t"}
 
 @dataclass(frozen=True, slots=True)
 class JobsFile:
-    """A job file: a name for error messages, the text with newlines as line ends, and the parsed content."""
+    """A job file: a name for error messages, its text with all line ends converted to LF, and its parsed content."""
 
     name: str
     text: str

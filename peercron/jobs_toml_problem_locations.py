@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 
 #: Maximum number of equal problems that are shown one by one. The others are only counted.
 EQUAL_SHOWN = 3
-#: Maximum number of different problems that are shown. Nobody reads more at a time.
+#: Maximum number of different problems that are shown. Users would not read a longer list.
 PROBLEMS_SHOWN = 50
 _JOB = re.compile(r"jobs\[(\d+)\](?:\.(.+))?")
 _HEADER = re.compile(r"\s*\[\[\s*jobs\s*\]\]")
-#: Quoted values and numbers. Two problems are equal if their messages differ only in these.
+#: Matches quoted values and numbers. They are ignored when deciding whether two problems are equal.
 _VALUE = re.compile(r"'[^']*'|\"[^\"]*\"|\d+")
 
 
@@ -78,7 +78,7 @@ def _line_of_key(lines: Sequence[str], path: str) -> int:
 
 
 def _line_of_name(lines: Sequence[str], name: object) -> int:
-    """Return the number of the line that contains a job's name in quotes, or 0 unless exactly one line does."""
+    """Return the number of the line that contains a job's name in quotes. Return 0 if no line or several lines do."""
     named = [at for at, line in enumerate(lines, 1) if isinstance(name, str) and f'"{name}"' in line]
     return named[0] if len(named) == 1 else 0
 
@@ -86,8 +86,8 @@ def _line_of_name(lines: Sequence[str], name: object) -> int:
 def _line_of_job(lines: Sequence[str], start: int, end: int, key: str) -> int:
     """Return the number of the line that sets `key` in one job. The lines of the job are `lines[start:end]`.
 
-    If no line sets the key `retry.max`, for example, look for `retry`. If that is missing too, return the number of the
-    job's first line.
+    If no line sets the key, look for its parent, such as `retry` for `retry.max`. If that is missing too, return the
+    number of the job's first line.
     """
     for part in reversed(re.split(r"[.\[\]]+", key)):
         if part and not part.isdigit():

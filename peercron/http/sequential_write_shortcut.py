@@ -1,8 +1,8 @@
 """A shortcut for programs that write keys one after another on the same HTTP connection.
 
-aiohttp and the routes answer the first write. If a later write differs only in its path, body and
-Idempotency-Key, the checks of all other headers would have the same result. So `write_fast_path` answers this write, in
-less than half of the processor time.
+aiohttp and the routes answer the first write, and check its headers. A later write often differs only in its path,
+body and Idempotency-Key, so its other headers need no second check. `write_fast_path` answers such a write, in less
+than half of the processor time.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ MODEL_BYTES_MAX: Final = 16 * 1024
 
 
 class Connection(Protocol):
-    """The HTTP connection, as far as it is needed here. `connection_limits.Connection` implements it."""
+    """The parts of an HTTP connection that this module uses. `connection_limits.Connection` implements them."""
 
     request: web.BaseRequest | None
     served: int
@@ -152,7 +152,10 @@ class SequentialWrites:
             await asyncio.wait({self._task}, timeout=timeout_s)
 
     def _starts(self, write: PlainWrite, model: _Model) -> bool:
-        """Start to answer the write if its headers are those of `model`. Returns False if aiohttp must answer it."""
+        """Start a task that answers the write. Return False instead if aiohttp must answer it.
+
+        The write must have the same headers as `model`, an earlier write that aiohttp has answered.
+        """
         loop, transport = asyncio.get_running_loop(), self._connection.transport
         if write.others != model.others or loop.time() > model.answered_s + RENEWED_S:
             return False

@@ -93,7 +93,7 @@ class StateFeed:
     def __init__(self) -> None:
         self._state: ClusterState | None = None
         self._namespaces: dict[str, _NamespaceLines] = {}
-        #: Number of a copied change -> its namespace. The numbers go from `_first` to `_next` - 1.
+        #: The namespace of each copied change, by its number in `state.changes` (from `_first` to `_next` - 1).
         self._copied: dict[int, str] = {}
         self._first = self._next = 0
 
@@ -147,7 +147,7 @@ def change_view(change: Change) -> dict[str, Any]:
 
 
 def value_view(value: bytes) -> dict[str, Any]:
-    """Return the field `value`, or `base64` if the value is not JSON. The JSON of the field has no line breaks."""
+    """Return {"value": …} with the JSON value in one line, or {"base64": …} if the value is not JSON."""
     if not is_json(value):
         return {"base64": base64.b64encode(value).decode()}
     return {"value": msgspec.Raw(msgspec.json.format(value, indent=-1) if b"\n" in value or b"\r" in value else value)}

@@ -1,7 +1,7 @@
 """Restores a snapshot file: reads and verifies it, copies it into the log in parts, and then replaces the state.
 
-The state is not replaced before the last command. To continue an interrupted restore, send the same file again, to any
-node. The file's content identifies the restore, and each command can be repeated.
+A restore consists of several commands, and only the last one replaces the state. To continue an interrupted restore,
+send the same file again, to any node. The file's content identifies the restore, and each command can be repeated.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ async def receive_snapshot(request: web.Request) -> SnapshotUpload:
             message = f"must be at most {RESTORE_BYTES_MAX} bytes"
             raise BadRequest("body", message, code="too_large", status=413)
         try:
-            # Keep reading after an error, because the client receives the response only when it has sent everything.
+            # Keep reading after an error, because the client reads the response only after sending the whole file.
             new_parts = reader.feed(piece) if flaw is None else []
         except SnapshotDamaged as error:
             flaw = error
@@ -137,8 +137,9 @@ async def _stage(node: NodePort, restore_id: str, parts: tuple[bytes, ...]) -> N
 
 
 async def _end_runs(node: NodePort, restore_id: str) -> None:
-    """End all live attempts, and wait until they have ended. Otherwise a run could still be live when the snapshot
-    restores it, and would run twice.
+    """End all live attempts, and wait until they have ended.
+
+    The snapshot may contain a run that is live now. If its attempt went on during the restore, it would run twice.
     """
     await _propose_with_retries(node, EndRuns(restore_id))
     try:

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 #: How far the time in a signature may be from this node's clock. Stripe and Standard Webhooks recommend this limit.
 TOLERANCE_S: Final = 300
-#: Header -> prefix of the hexadecimal HMAC of the body.
+#: Headers that contain the HMAC of the body in hexadecimal. Each maps to the text that precedes the HMAC in the header.
 BODY_SIGNATURES: Final = {
     "X-Hub-Signature-256": b"sha256=",  # GitHub, Gitea, Forgejo
     "X-Hub-Signature": b"sha256=",  # Bitbucket
@@ -32,8 +32,8 @@ STANDARD: Final = "webhook-signature"
 #: All headers that can prove who has sent a call.
 SIGNATURE_HEADERS: Final = (*BODY_SIGNATURES, GITLAB_TOKEN, STRIPE, STANDARD)
 NOT_SIGNED: Final = "must be made with the job's webhook_secret, as GitHub, GitLab, Gitea or Stripe do it"
-#: Prefix of the secrets of Stripe and Standard Webhooks, which always sign the time of a call too. With such a secret,
-#: a signature of the body alone is refused, because it would allow an old call to be replayed.
+#: Secrets of Stripe and Standard Webhooks start with this prefix. These senders always sign the time of a call too.
+#: With such a secret, a signature of the body alone is refused, because it would allow an old call to be replayed.
 _TIMED_SECRET: Final = b"whsec_"
 
 

@@ -43,7 +43,7 @@ _RELEASE: Final = re.compile(f"/v1/locks/{_NAME}/{_NAME}:release")
 _ACQUIRE: Final = re.compile(f"/v1/locks/{_NAME}/{_NAME}:acquire")
 _ACQUIRE_ROUTE: Final = "/v1/locks/{namespace}/{name}:acquire"
 _HEADERS: Final = frozenset({"Content-Type", "Idempotency-Key", *PREFER_ACCEPTED})
-#: Command -> method and route, as the metrics name them.
+#: The HTTP method and the route under which the metrics count each type of command.
 _ROUTES: Final = {
     PutKey: ("PUT", "/v1/state/{namespace}/{key}"),
     ReleaseLock: ("POST", "/v1/locks/{namespace}/{name}:release"),
@@ -58,7 +58,10 @@ _token = msgspec.json.Decoder(_Token, strict=True)
 
 
 def direct_write(frame: RequestFrame) -> PutKey | ReleaseLock | None:
-    """Return the command of a plain request to write a key or to release a lock. Return None for any other request."""
+    """Return the command for a request that writes a key or releases a lock.
+
+    Returns None if the request does something else, or is not plain: if it has a query or unusual headers.
+    """
     key, is_json_body = frame.headers.get("Idempotency-Key"), frame.headers.get("Content-Type") == JSON
     if not _HEADERS.issuperset(frame.headers):
         return None
@@ -77,7 +80,10 @@ def direct_write(frame: RequestFrame) -> PutKey | ReleaseLock | None:
 
 
 def lock_to_acquire(frame: RequestFrame) -> dict[str, str] | None:
-    """Return the path parameters of a plain request to acquire a lock. Return None for any other request."""
+    """Return the path parameters (namespace and name) of a request that acquires a lock.
+
+    Returns None if the request does something else, or is not plain: if it has a query or unusual headers.
+    """
     key, path = frame.headers.get("Idempotency-Key", ""), _ACQUIRE.fullmatch(frame.target)
     is_plain = _HEADERS.issuperset(frame.headers) and 0 < len(key) <= IDEMPOTENCY_KEY_MAX and key.isascii()
     if frame.method != "POST" or path is None or not is_plain:
@@ -102,7 +108,10 @@ def acquire_route(app: web.Application) -> web.AbstractRoute:
 
 
 def may_write(connection: web.Request) -> bool:
-    """Return whether this connection may write data. Also return False until this node knows the access tokens."""
+    """Return whether this connection may write data.
+
+    The answer is False as long as this node does not yet know whether the cluster has access tokens.
+    """
     if not (connection.app[TOKEN_SYNC].caught_up or node_of(connection).access().required):
         return False
     try:

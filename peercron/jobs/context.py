@@ -64,7 +64,7 @@ class Facts:
     shard_index: int = 0
     #: In mode parallel: the number of runs of the slot.
     shard_count: int = 1
-    #: When the job's timeout ends the attempt, in UTC. None: the job has no timeout.
+    #: The time at which the attempt times out, in UTC. None: the job has no timeout.
     deadline: datetime | None = None
     #: The last value that an earlier attempt of this run passed to `checkpoint`, or None if none was stored.
     last_checkpoint: JsonValue = None

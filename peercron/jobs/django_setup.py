@@ -12,10 +12,10 @@ VARIABLE: Final = "DJANGO_SETTINGS_MODULE"
 
 
 def set_up_django() -> None:
-    """Load the settings that VARIABLE names, and the apps of the Django project, so that jobs can use models.
+    """Load the settings and the apps of the Django project, so that jobs can use models.
 
-    Does nothing if the variable is not set, Django is not installed, or the apps are loaded already. Exceptions from
-    the project's own code propagate.
+    Does nothing if DJANGO_SETTINGS_MODULE is not set, Django is not installed, or the apps are loaded already.
+    Exceptions from the project's own code propagate.
     """
     if os.environ.get(VARIABLE) and find_spec("django") is not None and not import_module("django.apps").apps.ready:
         import_module("django").setup()

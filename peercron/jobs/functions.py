@@ -43,7 +43,7 @@ class JobFunction(Protocol[P, Q, R]):
         """Call the function here and now."""
         ...
 
-    # With `delay` or `key`, type checkers cannot check the other arguments.
+    # Type checkers check the function's arguments only in the first overload, which has neither `delay` nor `key`.
     @overload
     async def enqueue(self, *args: Q.args, **kwargs: Q.kwargs) -> int: ...
     @overload
@@ -78,7 +78,11 @@ class CallableClass(type):
     _function: Run
 
     def __call__(cls, *args: Any, **kwargs: Any) -> Any:
-        """Call the function. If it requires arguments and gets none, return an instance of the job class instead."""
+        """Call the decorated function.
+
+        If the function requires arguments, a call without any cannot be meant for it. Such a call returns an instance
+        of the job class, as with an ordinary class.
+        """
         if not args and not kwargs and any(_is_required(each) for each in _parameters(cls._function)):
             return super().__call__()
         return cls._function(*args, **kwargs)
@@ -229,9 +233,12 @@ def _bind(function: Run, args: tuple[object, ...], named: dict[str, object]) -> 
 def with_arguments(function: Run) -> Run:
     """Return a function that takes the context and calls `function` with its arguments.
 
-    The arguments come from the item of the job's queue if the item is a JSON object, otherwise from the params of the
-    run. A parameter gets the context if its annotation names a RunContext. A positional parameter without a default
-    also gets the context if its name is `ctx`, or if it is the only parameter and has no annotation.
+    If the run has a queue item that is a JSON object, its fields are the arguments. Otherwise the run's params are.
+
+    A parameter gets the context in any of these cases:
+    - Its annotation names a RunContext.
+    - It is positional, has no default, and is named `ctx`.
+    - It is positional, has neither a default nor an annotation, and is the only parameter.
     """
     parameters = _parameters(function)
     if len(parameters) == 1 and _wants_context(parameters[0], alone=True):
@@ -321,7 +328,8 @@ def _type_of(function: Run, parameter: inspect.Parameter) -> Any:
     hint = parameter.annotation
     if isinstance(hint, str):
         try:
-            # Not `get_annotations`: that fails if the type of any other parameter is imported only for type checkers.
+            # Evaluate only this annotation. `get_annotations` evaluates all of them, and fails if one names a type that
+            # is imported only for type checkers.
             return eval(hint, getattr(inspect.unwrap(function), "__globals__", {}))  # noqa: S307 - the job's own code
         except NameError:  # the type is imported only for type checkers
             return object

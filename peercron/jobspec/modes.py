@@ -45,7 +45,7 @@ def _slice_ms(table: JobTable, add_problem: AddProblem) -> int:
 
 
 def render_mode(definition: Definition) -> dict[str, Any]:
-    """Return the keys that describe the mode and whose values differ from the defaults."""
+    """Return the keys of jobs.toml that describe the mode. Keys with their default value are left out."""
     table: dict[str, Any] = {}
     for key in ("on_absent", "mode", "where", *_SAME_VALUES):
         if (value := getattr(definition, key)) != getattr(DEFAULTS, key):

@@ -27,7 +27,8 @@ VERSION = 1
 #: Characters that people write between the words of a name, and that names cannot contain.
 _NOT_IN_NAMES = re.compile(r"[\s:/,;|&+]+")
 
-#: Keys that [defaults] may set although they are allowed in one mode only. They apply to the jobs in that mode.
+#: Each of these keys is allowed in one mode only. [defaults] may still set it, and it then applies only to the jobs
+#: in that mode.
 _DEFAULTS_OF_MODE = {"slice": Mode.SLICE, "on_absent": Mode.SLICE}
 
 

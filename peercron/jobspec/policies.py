@@ -56,7 +56,7 @@ def read_policies(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
 
 
 def render_policies(definition: Definition) -> dict[str, Any]:
-    """Return the keys that describe policies and whose values differ from the defaults."""
+    """Return the keys of jobs.toml that describe policies. Keys with their default value are left out."""
     table: dict[str, Any] = {}
     if misfire := _render_misfire(definition.misfire):
         table["misfire"] = misfire

@@ -135,7 +135,7 @@ class MisfireTable(Table):
 
 
 class FlowTable(Table):
-    """Limits on the flows that the job begins: whether they may overlap, and how long each should take at most."""
+    """Limits for flows whose first step is this job: whether they may overlap, and how long each may take."""
 
     overlap: Overlap | None = None
     within: str = "0s"
@@ -150,7 +150,7 @@ class NotifyTable(Table):
 
 
 class ExpectationsTable(Table):
-    """How soon a run must start and end after it is due, and how often a run must succeed."""
+    """Time limits: how soon a due run must start and end, and how long the job may go without a successful run."""
 
     start: str = "0s"
     end: str = "0s"
@@ -262,7 +262,8 @@ class JobTable(Table):
 
 
 JOB_KEYS = JobTable.__struct_encode_fields__
-#: Key that is allowed in one mode only -> that mode. `slice` and `on_absent` are not here: [defaults] may set them.
+#: Maps a key of jobs.toml to the only mode that allows it.
+#: `slice` and `on_absent` also belong to one mode, but are not listed, because [defaults] may set them.
 MODE_KEYS = dict.fromkeys(("failback", "failback_after"), Mode.STANDBY) | {"losers": Mode.CONTEND}
 MODE_KEYS |= dict.fromkeys(("count", "order", "sync", "quorum"), Mode.PARALLEL)
 #: Keys that [defaults] may set: all except those in MODE_KEYS and those listed here.
@@ -393,7 +394,7 @@ def _problem_of_date(value: object) -> str:
 
 @cache
 def _fields(kind: type[Table]) -> tuple[msgspec.structs.FieldInfo, ...]:
-    """Return the fields of a table type. Cached, because this takes longer than converting a job."""
+    """Return the fields of a table type. Cached, because looking them up takes longer than converting a job."""
     return msgspec.structs.fields(kind)
 
 

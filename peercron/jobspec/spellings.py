@@ -34,7 +34,7 @@ DURATION_KEYS = frozenset(
         "output",
     }
 )
-#: Table -> the key that is set if a single value replaces the table: `retry = 3` means `retry = {max = 3}`.
+#: These tables have a short form: `retry = 3` means `retry = {max = 3}`. Each maps to the key that gets the value.
 MAIN_KEYS = {"retry": "max", "misfire": "policy", "http": "url", "flow": "overlap", "notify": "to"}
 #: Key of jobs.toml -> what other products call it.
 _SYNONYMS = {
@@ -128,7 +128,10 @@ def _types(table: Any) -> list[Any]:
 
 
 def _respelled_text(key: str, text: str, options: tuple[Any, ...], items: Any) -> Any:
-    """Convert a text to the number, choice, instant or names that the key accepts. Any other text stays as it is."""
+    """Convert a text to the type that the key accepts: a number, a boolean, an enum value, a time or a list of names.
+
+    Returns the text unchanged if it cannot be converted.
+    """
     if int in options and re.fullmatch(r"-?[0-9]{1,15}", text):
         return int(text)
     if bool in options and text.lower() in ("true", "false"):

@@ -1,4 +1,7 @@
-"""The four routes that pools and calendars share: list, read, put and delete rows that have a name and one field."""
+"""The four routes that pools and calendars share: list, read, put and delete.
+
+Here a pool or a calendar is called a row. Each row has a name and one field.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Routes of queues: settings, put, peek and receive items, ack, nack and extend deliveries, replay dead letters."""
+"""Routes of queues: their settings, items (put, peek, receive), deliveries (ack, nack, extend) and dead letters."""
 
 from __future__ import annotations
 
@@ -212,7 +212,7 @@ def item_view(item: Item) -> dict[str, Any]:
 
 
 async def get_item(request: web.Request) -> web.Response:
-    """Read one item of a queue, also one that is in flight or delayed."""
+    """Read one item of a queue, even if it is in flight or delayed."""
     state, key = await fresh_state(request), path_key(request)
     item = state.items.get(key, {}).get(int(request.match_info["id"]))
     if item is None:
@@ -242,7 +242,7 @@ async def receive(request: web.Request) -> web.Response:
     delivery = node.state.deliveries.get(token) if token is not None else None
     if token is None or delivery is None:
         return json_response({"token": None, "items": []})
-    # A repeated request gets the delivery of the first try. Its visibility timeout began then, so start it again.
+    # A retry gets the same delivery as the first try. Restart the visibility timeout, which has run since that try.
     left_ms = await node.renew(token, TIMEOUT_S) if is_repeated else node.state.leases[token].ttl_ms
     items = [item_view(node.state.items[delivery.queue][id_]) for id_ in delivery.items]
     return json_response({"token": token, "expires_in": left_ms / 1_000, "items": items})

@@ -49,8 +49,8 @@ KEEPERS_ASKED_MAX = 4
 FOLLOW_INTERVAL_S = 0.2
 #: How long another node may take to begin its answer. A node that hangs accepts connections, but does not answer.
 PEER_ANSWER_S = 4.0
-#: Shorter limit for a node whose session has ended, because that node is probably lost. Other nodes, which may have a
-#: copy of the output, must be asked before the client gives up.
+#: Replaces PEER_ANSWER_S for a node whose session has ended, because that node is probably lost. The shorter wait
+#: leaves time to ask other nodes for a copy of the output before the client gives up.
 LOST_ANSWER_S = 1.0
 
 
@@ -62,8 +62,8 @@ class Missing(NamedTuple):
     """Why the output cannot be read from its file."""
 
     cause: str
-    #: True: another node ran the attempt, and did not send the output. So even if the replicated state has no output of
-    #: the attempt, the attempt may have written some.
+    #: True: another node ran the attempt, and did not send the output. An empty output in the replicated state then
+    #: does not prove that the attempt wrote nothing.
     elsewhere: bool
 
 
@@ -135,7 +135,8 @@ def _marked_tail(attempt: Attempt, missing: Missing) -> str:
     if before:
         part = counted(before, "byte before this is", "bytes before this are")
         return f"... {part} missing: {missing.cause} ...\n{text}"
-    if len(text.encode()) > OUTPUT_TAIL_BYTES_MAX - 4:  # release 0.2.0 did not say that it had cut an output
+    # Release 0.2.0 cut long outputs without marking them. So treat a text of about the maximum length as cut.
+    if len(text.encode()) > OUTPUT_TAIL_BYTES_MAX - 4:
         return f"... the output before this is missing: {missing.cause} ...\n{text}"
     if not text and missing.elsewhere and attempt.state is AttemptState.LOST:
         return f"... the output is missing: {missing.cause} ...\n"
@@ -252,7 +253,11 @@ async def _forward(request: web.Request, node: NodePort, attempt: Attempt) -> we
 async def _forward_to_keeper(
     request: web.Request, node: NodePort, run: Run, attempt: Attempt
 ) -> web.StreamResponse | None:
-    """Return the response of a node that has a copy of the output, or None if no copy is needed or none is found."""
+    """Forward the request to a node that has a copy of the output, and return its response, or None if none is found.
+
+    Returns None without asking if the attempt is live, or if this node has the whole output: in a file, or in the
+    replicated state.
+    """
     if _output_path(request, run, attempt.token) or _is_live(node.state, run.id, attempt):
         return None
     is_cut = split_tail(attempt.output_tail)[0] or attempt.state is AttemptState.LOST

@@ -39,7 +39,7 @@ from peercron.http.request_parameters import (
 from peercron.http.response import blocking_response, json_response, list_cooperatively
 from peercron.http.routes.run_logs import LOG_PARAMETERS, run_log
 
-#: (pagination cursor, run). The cursor is None when the runs of one job are listed, because that list has no pages.
+#: A run, preceded by its pagination cursor. The list of one job's runs has no pages, so its cursors are None.
 Listed = tuple[run_queries.Place | None, Run]
 _PLACE = re.compile(r"(-1|[0-9]{1,15})~([0-9]{1,15})~(.{1,99})")
 
@@ -94,7 +94,10 @@ def _runs_of(state: ClusterState, key: str) -> list[Run]:
 
 
 def _choose(runs: Iterator[Listed], run_state: str | None, limit: int) -> Iterator[Listed | None]:
-    """Yield up to `limit` runs in this state. Yield None for other runs, so the caller can let other tasks run."""
+    """Yield up to `limit` runs whose state is `run_state`. If `run_state` is None, every run matches.
+
+    Yields None in place of each run that does not match, so that the caller can let other asyncio tasks run.
+    """
     for row in runs:
         matches = run_state in (None, row[1].state)
         yield row if matches else None
@@ -163,8 +166,10 @@ async def retry_run(request: web.Request) -> web.Response:
 
 
 async def checkpoint(request: web.Request) -> web.Response:
-    """Save a checkpoint for the next attempt of a run. `token` is the fencing token of the attempt that saves it. The
-    request needs the PEERCRON_TOKEN of this attempt.
+    """Save a checkpoint for the next attempt of a run.
+
+    The field `token` is the fencing token of the attempt that saves the checkpoint. The header `Authorization` must
+    have the credential of the same attempt, from its variable PEERCRON_TOKEN.
     """
     body = (await read_fields(request, "token", "data")).values
     token = as_integer(body.get("token"))

@@ -62,7 +62,8 @@ async def list_keys(request: web.Request) -> web.StreamResponse:
     def listing() -> dict[str, Any]:
         state = node_of(request).state
         entries = state.keys.get(namespace, {})
-        # In order of name, the keys with this prefix follow one another. A key that is equal to the prefix comes first.
+        # The keys are sorted, so all keys with this prefix are adjacent. `names_after` leaves out `start` itself, so a
+        # key that equals the prefix is added separately.
         start = max(after, prefix)
         first = [prefix] if start == prefix > after and prefix in entries else []
         following = takewhile(lambda name: name.startswith(prefix), names_after(state, namespace, start))
@@ -121,7 +122,7 @@ async def cas_key(request: web.Request) -> web.Response:
 
 
 async def incr_key(request: web.Request) -> web.Response:
-    """Add `by` (default 1) to the whole number under a key. A new key starts at 0 and may get a `ttl`."""
+    """Add `by` (default 1) to a key whose value is a whole number. A new key starts at 0 and may get a `ttl`."""
     namespace, name = _namespace_and_key(request)
     fields = await read_fields(request, "by", "ttl")
     by = fields.integer("by", 1, low=-NUMBER_MAX, high=NUMBER_MAX)
@@ -165,7 +166,7 @@ def _ttl_ms(text: Any) -> int:
     return ttl_ms
 
 
-#: A key may contain any character, also a line break, which `.` does not match.
+#: The pattern has `[\s\S]` instead of `.`, because a key may contain any character, even a line break.
 _KEY = r"/v1/state/{namespace}/{key:[\s\S]+}"
 _LIST = BLOCKING_PARAMETERS | {"prefix", "after", "limit", "values", "watch", "from"}
 ROUTES = (

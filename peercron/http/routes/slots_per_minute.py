@@ -62,11 +62,12 @@ async def upcoming_slots(request: web.Request) -> web.Response:
 
 
 def _in_order(state: ClusterState, first: list[tuple[int, str]], until_ms: int) -> Iterator[tuple[int, str]]:
-    """Yield (UTC ms, job key) of the slots up to an instant, the soonest first. The key is empty on an excluded day.
+    """Yield the time (UTC ms) and the job's key for each slot up to `until_ms`, the soonest first.
 
-    Stops after SLOTS_MAX + 1 slots: the last one tells the caller that there are too many.
+    The key is "" if the slot falls on a day that the job excludes. Stops after SLOTS_MAX + 1 slots: the last one tells
+    the caller that there are too many.
 
-    `first`: (UTC ms, job uid) of the first slot of each job.
+    `first` has one pair for each job: the time of its first slot (UTC ms), and its uid.
     """
     soonest, count = list(first), 0
     heapq.heapify(soonest)

@@ -23,13 +23,13 @@ from peercron.units import counted
 from peercron.version import __version__
 from peercron.wire.snapshot_file import Header, SnapshotFileWriter
 
-#: Maximum number of saves and of restores that a node does at the same time. A save keeps a copy of the state's tables
-#: in memory, and a restore keeps the whole file.
+#: How many snapshots a node may save, and how many it may restore, at the same time. Both need much memory: a save
+#: keeps a copy of the state's tables, and a restore keeps the whole file.
 AT_ONCE: Final = {"save": 4, "restore": 1}
 #: A download is aborted if its client reads nothing for this long.
 WRITE_TIMEOUT_S: Final = 60.0
 
-#: "save" or "restore" -> how many are in progress.
+#: Counts the saves and the restores that are in progress. It has the same keys as AT_ONCE.
 IN_PROGRESS: web.AppKey[Counter[str]] = web.AppKey("in_progress", Counter)
 
 
@@ -97,8 +97,8 @@ async def _send(request: web.Request, response: web.StreamResponse, pieces: Iter
 async def restore(request: web.Request) -> web.Response:
     """Restore a snapshot: replace the data of the cluster with the file in the body.
 
-    Refused if the cluster has data, such as jobs or keys. With ?force=1, this data is replaced, and all live runs end
-    first. The cluster keeps its members, and its access tokens if it has any.
+    If the cluster already has data, such as jobs or keys, the request is refused unless it has ?force=1. A forced
+    restore first ends all live runs. The cluster always keeps its members, and its access tokens if it has any.
     """
     with _limited(request, "restore"):
         force = query_flag(request, "force")

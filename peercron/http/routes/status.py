@@ -48,7 +48,8 @@ async def digest(request: web.Request) -> web.Response:
 async def livez(request: web.Request) -> web.Response:
     """Check whether the node process works. Restart it on status 503. Does not depend on the quorum or the leader."""
     is_alive = node_of(request).alive()
-    query_flag(request, "verbose")  # only rejects invalid values, because there are no further checks to list
+    # ?verbose has no effect here, because there is only one check. This call only rejects an invalid value.
+    query_flag(request, "verbose")
     text = "ok\n" if is_alive else "the consensus has stopped; see /readyz for the reason\n"
     return web.Response(text=text, status=200 if is_alive else 503)
 

@@ -67,7 +67,7 @@ def _is_shown(request: web.Request, digest: bytes) -> bool:
 
 
 def _create_command(fields: BodyFields) -> tuple[CreateToken, str]:
-    """Return the command, and the new token. The token is empty if the client has created it."""
+    """Return the command and the new token. The token is "" if the client has made its own and sent the digest."""
     name, scopes, digest, token = *map(fields.values.get, ("name", "scopes", "digest")), ""
     if not isinstance(name, str) or not name:
         fields.reject("name", "required: a name for the token", None)

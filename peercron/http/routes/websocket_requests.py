@@ -1,4 +1,4 @@
-"""Route of frame connections: many requests of one client on one WebSocket."""
+"""Route that opens a frame connection: a WebSocket on which one client sends many requests."""
 
 from __future__ import annotations
 
@@ -70,8 +70,8 @@ class FrameConnection:
         self._acquire_route, self._writes = acquire_route(request.app), DirectWrites(request)
         #: Id of a pending request -> the task that answers it.
         self._pending: dict[int, asyncio.Task[None]] = {}
-        #: Id -> pending request, except those that `DirectWrites` carries out. These requests may wait, for example for
-        #: a lock, so they must be told when the client disconnects.
+        #: The pending requests by id. They may wait, for example for a lock, so they must be told when the client
+        #: disconnects. Writes that `DirectWrites` carries out are not listed.
         self._inner: dict[int, InnerRequest] = {}
         self._pending_bytes = 0
         self._responses: list[ResponseFrame] = []
@@ -199,7 +199,7 @@ FRAME_CONNECTIONS: web.AppKey[set[FrameConnection]] = web.AppKey("frame_connecti
 
 
 async def stop_frame_connections(app: web.Application) -> None:
-    """Disconnect all clients, for `app.on_shutdown`."""
+    """Disconnect all WebSocket clients when the server stops. This is a callback for `app.on_shutdown`."""
     await asyncio.gather(*[connection.stop() for connection in tuple(app[FRAME_CONNECTIONS])], return_exceptions=True)
 
 
