@@ -17,12 +17,12 @@ from peercron.errors import ConfigError, DataDirError, Problem, TooOld
 from peercron.full_disk_errors import disk_full
 
 FORMAT: Final = 2
-#: The file with this node's own secret. If the cluster has no secret, this secret signs the credentials that the node
-#: accepts from root and from runs. A user that can read the file can then act as root at this node.
+#: The file with this node's own secret, which is used if the cluster has no shared secret. It then signs the
+#: credentials that the node accepts from root and from runs, so a user who can read the file can act as root here.
 OWN_SECRET: Final = "root.secret"
 OWN_SECRET_BYTES: Final = 32
-#: A session number is the number of sessions so far, times SESSION_STEP, plus a random part. So two processes that
-#: start from copies of one directory almost certainly have different numbers.
+#: A session number is `count * SESSION_STEP + random part`, where `count` is the number of sessions so far. Because of
+#: the random part, two processes that start from copies of one directory almost certainly get different numbers.
 SESSION_STEP: Final = 1_000_000
 #: If a file with this name exists, the directory must not be used any more. The file contains the reason.
 RETIRED: Final = "retired"
@@ -74,7 +74,7 @@ def cluster_name(cluster: str) -> str:
 
 
 def is_of_copy(opened: int, session: int) -> bool:
-    """Return whether another process seems to have opened a session with a copy of a data directory.
+    """Return whether the session `opened` seems to belong to another process, which uses a copy of the data directory.
 
     Each session number contains a count that grows with each start; see `SESSION_STEP`. So the directory's own earlier
     sessions have a smaller count. A different session with the same or a larger count comes from a copy.

@@ -59,7 +59,7 @@ def explain_shell_failure(shell: str, code: int, folder: str, path: str) -> str:
 
 
 def _missing_file(program: str) -> str:
-    """Explain that exec did not find a file: the program, its folder or its interpreter."""
+    """Return a message that says which file exec did not find: the program, its folder or its interpreter."""
     if os.path.exists(program):
         interpreter = _interpreter(program)
         if interpreter is None:

@@ -73,8 +73,8 @@ class SystemdReporter:
             notify("STOPPING=1\nSTATUS=ends its jobs")
 
     async def _report(self) -> None:
-        # Limit the number of checks, not the time: while the node reads its log, the event loop is blocked, and this
-        # time must not count.
+        # Count the checks instead of using a timeout. The event loop is blocked while the node reads its log, and a
+        # timeout could expire meanwhile.
         for _ in range(READY_CHECKS_MAX):
             if self.api is not None and all(passed for _, passed, _ in self.api.ready()):
                 break

@@ -1,4 +1,4 @@
-"""A node as a part of an application. The node runs in its own process, so that neither can block the other.
+"""Embeds a node in an application. The node has its own process, so node and application cannot block each other.
 
     async with peercron.Node(jobs=[nightly_report]) as node:
         ...

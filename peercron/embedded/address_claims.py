@@ -106,8 +106,11 @@ class Places:
     def take(self) -> Place | None:
         """Claim and return the first free address, or return None if all are in use.
 
-        Addresses of voters come first, beginning with those whose node has joined the cluster but does not run now. A
-        rolling restart needs these nodes: each old process waits until enough voters run in other processes.
+        The addresses are tried in this order:
+        1. Voters that have joined the cluster but do not run now. A rolling restart needs them first, because each old
+           process waits until enough voters run in other processes.
+        2. The other voters.
+        3. Learners.
         """
         for _ in range(TRIES):
             for address in sorted(self.voting, key=lambda each: self.node_runs(each) or not self.is_member(each)):
@@ -170,7 +173,10 @@ class Places:
         return _is_locked(self.data_dir(address) / "lock")
 
     def obstacle(self, address: str) -> str:
-        """Return why a node cannot start at this address, or "" if it can once any previous node there has ended."""
+        """Return why a node cannot start at this address, or "" if there is no obstacle.
+
+        A previous node that still runs at the address does not count as an obstacle.
+        """
         if not self.node_runs(address) and not _can_listen(address):
             advice = f"if that program also uses peercron, start one of the two with other ports: {OTHER_PEERS}"
             return f"another program uses the port; {advice}"

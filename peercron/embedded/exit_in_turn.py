@@ -31,7 +31,8 @@ async def wait_for_others(client: Client, places: Places, own: Collection[str]) 
     waits until the healthy voters in other processes are a majority. That may be impossible, for example if this
     process runs two of three voters. The process then waits only for voters that are still joining the cluster.
 
-    There is no wait if this process runs no voter, or if no other process of this host remains or starts.
+    Returns at once if this process runs no voter. It also stops waiting if no other process of this host has claimed an
+    address, unless Gunicorn is starting new workers.
 
     Args:
         client: a client of the cluster.

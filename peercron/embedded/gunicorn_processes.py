@@ -11,9 +11,9 @@ from peercron.execution.host_processes import descendants
 def is_master() -> bool:
     """Return whether this process is Gunicorn's master, or a worker that is not ready yet.
 
-    The SIGUSR1 handler tells them apart. The master has no handler while it imports the application, and sets its own
-    later. A worker inherits the master's handler. It sets its own handler after it has changed to the user in
-    Gunicorn's settings, and before it imports the application.
+    A worker is ready when it has set its own SIGUSR1 handler. It does so after it has changed to the user in Gunicorn's
+    settings, and before it imports the application. Until then, it has the handler that it inherited from the master.
+    The master has no handler while it imports the application, and sets one later.
     """
     if "gunicorn.arbiter" not in sys.modules:
         return False

@@ -31,7 +31,8 @@ from peercron.jobs.tracebacks import format_traceback
 #: How long a cancelled job may go on in this application after its worker process has ended. If the job takes longer,
 #: new runs of its class fail in this application until the cancelled job has ended.
 CANCEL_S: Final = 1.0
-#: Output is sent in messages of at most this many characters. In JSON, a character can take 12 bytes.
+#: Output is sent in messages of at most this many characters. A message must fit into LINE_BYTES_MAX even if JSON needs
+#: 12 bytes for each character.
 PART_CHARS: Final = 64 * 1024
 #: Timeout for closing the connections of a job's client.
 CLOSE_S: Final = 1.0
@@ -78,7 +79,7 @@ class InProcessCalls:
         self._folder: SocketFolder | None = None
         self._server: asyncio.Server | None = None
         self._output = RunOutput()
-        #: Task -> "module:Class", for jobs that keep running although they were cancelled and their run has ended.
+        #: The tasks of cancelled jobs that keep running after their run has ended. Each value is the "module:Class".
         self._left: dict[asyncio.Task[dict[str, Any]], str] = {}
 
     async def start(self) -> None:

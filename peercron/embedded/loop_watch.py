@@ -14,9 +14,9 @@ BLOCK_MS: Final = 100
 
 
 class Watched(Generic[T]):
-    """Awaits a coroutine, and reports steps that block the event loop for longer than BLOCK_MS.
+    """Awaits a coroutine, and calls `on_block` if it blocks the event loop for longer than BLOCK_MS.
 
-    `on_block` gets the duration of the step in milliseconds. A step is reported only if it is the longest so far.
+    `on_block` gets the blocked time in milliseconds. It is called again only if the coroutine blocks for even longer.
     """
 
     def __init__(self, coroutine: Coroutine[Any, Any, T], on_block: Callable[[int], None]) -> None:

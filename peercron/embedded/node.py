@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 HTTP_OFFSET: Final = 1_000
 #: How long a process without an address waits before it looks for a free address again.
 RETRY_S: Final = 1.0
-#: How long the shutdown of a program may take. The program first waits for the nodes of other processes, for at most
-#: `exit_in_turn.WAIT_S`, and then until its own nodes have ended.
+#: How long the shutdown of a program may take. The program first waits up to `exit_in_turn.WAIT_S` until enough voters
+#: run in other processes. Then it waits until its own nodes have ended.
 STOP_S: Final = 35.0
 #: Pause between two checks whether the cluster has a leader, or whether a node can start.
 POLL_S: Final = 0.1
@@ -44,7 +44,7 @@ log = logging.getLogger(__name__)
 
 
 class Node:
-    """A node of the cluster that runs while this program runs.
+    """A node that starts and stops together with this program.
 
     async with peercron.Node(jobs=[nightly_report]) as node:
         await node.ready()
@@ -54,8 +54,9 @@ class Node:
     process ends, another process can claim its address.
 
     Args:
-        peers: the addresses of the nodes that start the cluster, the same everywhere. With `expect`: a name in DNS that
-            has the addresses of all replicas. Default: PEERCRON_PEERS, or else three addresses on this host.
+        peers: the addresses of the nodes that start the cluster. All processes must give the same addresses. If
+            `expect` is set, give a DNS name that resolves to all replicas. Default: PEERCRON_PEERS, or else three
+            addresses on this host.
         jobs: functions and classes that are jobs, or names of modules. The cluster gets all jobs of these modules.
         expect: number of replicas that start the cluster, if `peers` is a name in DNS. Default: PEERCRON_EXPECT.
         leave: if True, the node leaves the cluster when the program ends. Use it if `data_dir` is not kept. Default:
@@ -161,10 +162,10 @@ class Node:
                 lock.release()
 
     async def _wait_for_others(self) -> FileLock | None:
-        """Release the address, and wait until the nodes of this process may end.
+        """Release this process's address, and wait until the cluster can do without the voters of this process.
 
-        The processes of a host end their nodes one after another. Returns the lock that enforces this, or None if it
-        was not acquired. The caller must release the lock when the nodes have ended.
+        The processes of a host take turns to stop their nodes: each must first get the lock of `Places.lock_exit`.
+        Returns that lock, or None if it was not acquired. The caller must release it when the nodes have ended.
         """
         if self._place is None or self._stand_ins is None:
             return None
@@ -174,7 +175,7 @@ class Node:
         self._place.release()
         places = self._stand_ins.places
         own = [*([self._place.address] if self._place.votes else []), *self._stand_ins.addresses]
-        # Nodes that have not joined the cluster yet are left out, because they may end at any time.
+        # Leave out nodes that have not joined the cluster yet: stopping them cannot cost the cluster its majority.
         voters = [address for address in own if places.is_member(address)]
         return await wait_for_others(self.client, places, voters)
 
@@ -234,7 +235,7 @@ class Node:
             await asyncio.sleep(RETRY_S)
 
     def _use_place(self, place: Place) -> None:
-        """Remember the claimed address. New clients in this program try it first, as other nodes may be down."""
+        """Remember the claimed address. New clients in this program try this node first: the others may be down."""
         self._place = place
         scheme = self.urls[0].partition("://")[0]
         own = f"{scheme}://{beside(place.address, HTTP_OFFSET)}"
@@ -294,8 +295,8 @@ class Node:
             await _wait_while(lambda: "the previous node is still ending" if places.node_runs(address) else "", address)
 
         def arguments() -> list[str]:
-            # In a rolling restart, this process may still have old versions of the jobs. So a node does not import them
-            # if it stands in for the node of another process.
+            # A node that stands in for the node of another process imports no jobs. During a rolling restart, this
+            # process may be an old one, and its versions of the jobs may be out of date.
             modules = [] if stands_in else self._modules
             own = [*self._arguments(places, address), *(word for module in modules for word in ("--import", module))]
             return [*own, *(["--leave-on-terminate"] if leaves else []), *self._options]

@@ -83,7 +83,7 @@ class NodeInThread:
         asyncio.run(wait())
 
     def stop(self) -> None:
-        """Stop the node. Without this call, it stops when the program ends."""
+        """Stop the node now. Calling this is optional: the node also stops when the program ends."""
         thread, self._thread = self._thread, None
         if thread is not None:
             thread.stop()
@@ -101,7 +101,7 @@ class NodeInThread:
             call_at_exit(self.stop)
 
     def after_fork(self) -> None:
-        """In a forked process, replace the objects inherited from the parent. In a Gunicorn worker, start its node."""
+        """Replace the objects that this process inherited in a fork. If it is a Gunicorn worker, also start a node."""
         self._inherited += [self._node, self._thread, self._client]
         self._node, self._thread, self._client, self._lock = self._create(), None, None, threading.Lock()
         if self._is_for_workers:
@@ -129,7 +129,7 @@ class _NodeThread:
 
     def __init__(self, node: Node, is_ready: Callable[[], bool] = lambda: True) -> None:
         self.node, self._is_ready = node, is_ready
-        #: Completes when the node has been started, or with the exception if the start failed.
+        #: Completes when the node has been started. If the start fails, this future gets the exception.
         self.started: Future[None] = Future()
         self._loop, self._stopping = asyncio.new_event_loop(), asyncio.Event()
         self._thread = threading.Thread(target=self._serve, name="peercron", daemon=True)
@@ -163,7 +163,7 @@ class _NodeThread:
 #: All handles of this process. They are kept here, because a program may drop its reference.
 _handles: list[NodeInThread] = []
 #: Registers a function that is called when the program ends. The function that was registered last is called first.
-#: `atexit` would call the functions later, when asyncio can no longer start threads.
+#: `atexit.register` is only a fallback: its functions run too late, when asyncio can no longer start threads.
 #:
 #: Importing `concurrent.futures.thread` registers an exit function that forbids new threads. That function must run
 #: after ours, so it must be registered first. That is why this module imports `concurrent.futures.thread`.

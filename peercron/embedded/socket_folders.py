@@ -16,8 +16,8 @@ from typing import Final
 from peercron.clock import SystemClock
 
 PREFIX: Final = "peercron-app-"
-#: Maximum length of the path of the temporary directory in which the folder is created. The kernel allows 107 bytes in
-#: the path of a socket, and the names of the folder and the socket need 34 of them.
+#: If the temporary directory has a longer path than this, the folder is created in /tmp instead. The kernel allows 107
+#: bytes in the path of a socket, and the names of the folder and the socket need 34 of them.
 PARENT_BYTES_MAX: Final = 73
 #: A folder is removed only if it is older than this. A younger one may belong to an application that has not locked it
 #: yet.
@@ -46,7 +46,7 @@ class SocketFolder:
 
 
 def _remove_left_folders(parent: Path) -> None:
-    """Remove this user's old folders that no living process has locked."""
+    """Remove the folders that killed applications left behind: this user's unlocked folders older than LEFT_AGE_S."""
     now_s = SystemClock().wall_ms() / 1000
     for folder in parent.glob(f"{PREFIX}*"):
         with suppress(OSError):

@@ -32,8 +32,8 @@ Rules for this package:
 2. The processes of an attempt are found as descendants of its shepherd, not by group, session or environment. The
    shepherd adopts orphans, so a process cannot escape by setsid, a double fork or an empty environment. Processes that
    another service starts (`docker run`, `at`) are not part of the attempt. If guardian and shepherd were both killed,
-   only the records are left: a process that was orphaned *and* has emptied its environment is then not found. A
-   cgroup would solve this.
+   the node has to find the processes with the records in `attempts/`. It then misses a process that was orphaned *and*
+   has emptied its environment. A cgroup would solve this.
 3. A signal is sent through a pidfd, after a check of the process's start time. So a process that reuses the pid is
    never hit.
 4. An attempt is reported as ended only when none of its processes is left, except those that the job leaves running in

@@ -18,10 +18,10 @@ from typing import Any, Final
 from peercron.execution.guardian_protocol import encode
 from peercron.execution.limits import LINE_BYTES_MAX
 
-#: In this environment variable, a node gets the path of its application's socket.
+#: The environment variable through which an application passes the path of its socket to its node.
 VARIABLE: Final = "PEERCRON_APPLICATION"
-#: If the application ends without an answer, its node ends too, and this worker gets TERM. Another node then gets the
-#: run. The worker waits at most this long for TERM.
+#: How long this worker waits for TERM if the application has ended without an answer. The node ends with its
+#: application, so TERM should come soon, and another node then gets the run. Without TERM, the attempt fails.
 NODE_ENDS_S: Final = 10.0
 #: If a cancelled job has not ended after this time, the line NOT_CANCELLED is added to its output.
 CANCEL_S: Final = 1.0

@@ -16,8 +16,8 @@ SHORT_NS: Final = 100_000
 #: Asks for time slices of the kernel's default length.
 DEFAULT_NS: Final = 0
 
-#: Number of the system call sched_setattr for 64-bit processes on this machine. None on other architectures. The number
-#: is needed because glibc before 2.41 has no wrapper for this call.
+#: Number of the system call sched_setattr for 64-bit processes, or None if this machine's architecture is not listed.
+#: The number is needed because glibc before 2.41 has no wrapper for this call.
 _SCHED_SETATTR: Final = {"x86_64": 314, "aarch64": 274, "riscv64": 274}.get(os.uname().machine)
 _KEEP_POLICY: Final = 0x08
 #: The kernel's struct sched_attr: size, policy, flags, nice, priority, runtime, deadline, period.

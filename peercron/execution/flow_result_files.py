@@ -40,7 +40,7 @@ def remove_left_files(outputs: str) -> None:
 
 
 def _prefix(outputs: str) -> str:
-    """Return the beginning of the names of this node's folders. Other nodes of the host use the same parent folder."""
+    """Return the name prefix of this node's folders. It sets them apart from those of other nodes in PARENT."""
     return f"peercron-result-{blake2b(os.fsencode(outputs), digest_size=6).hexdigest()}-"
 
 

@@ -18,8 +18,8 @@ from peercron.open_files_limit import SOFT_AT_START
 
 log = logging.getLogger(__name__)
 
-#: The first argument is the folder that contains the package peercron. With the options -I and -S, Python imports no
-#: code from PYTHONPATH, the working directory or .pth files, and starts in half the time.
+#: The code that starts the guardian. `sys.argv[1]` is the folder that contains the package peercron. Python runs with
+#: -I and -S, so it imports no code from PYTHONPATH, the working directory or .pth files, and starts in half the time.
 _PROGRAM = (
     "import sys; sys.path.append(sys.argv[1]); from peercron.execution.guardian.main import main;"
     " main(sys.argv[2], int(sys.argv[3]), int(sys.argv[4]), int(sys.argv[5]))"

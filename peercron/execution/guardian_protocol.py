@@ -21,7 +21,7 @@ class Launch(TypedDict):
     argv: list[str]
     #: Text for /bin/sh.
     shell: str
-    #: [name, source, value] of each entry, as in `core.model.task_kinds.EnvEntry`.
+    #: The job's environment variables, each as [name, source, value]; see `core.model.task_kinds.EnvEntry`.
     env: list[list[str]]
     cwd: str
     user: str
@@ -33,7 +33,8 @@ class Launch(TypedDict):
     grace_s: float
     #: True: the attempt may outlive the node's lease.
     keep: bool
-    #: True: the command is a worker (`execution.worker`). The worker receives `env` and `cwd` together with its work.
+    #: True: the command is a worker, a Python process that runs a job class (`execution.worker`). A worker receives
+    #: `env` and `cwd` together with `work`.
     worker: bool
     #: The work for a worker, as JSON. Empty: the worker waits for an attempt.
     work: str

@@ -117,7 +117,7 @@ class HttpAttempts:
     def _end_late_calls(self) -> None:
         """End the calls whose time is over, and set a timer for the next deadline.
 
-        A timer of the event loop stops while the host is suspended. So no timer runs longer than WAIT_S_MAX.
+        The timer is set to at most WAIT_S_MAX, because timers of the event loop pause while the host is suspended.
         """
         if self._timer is not None:
             self._timer.cancel()

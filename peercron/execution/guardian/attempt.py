@@ -69,7 +69,10 @@ class Attempt:
         self.timeout_at = now + self.launch["timeout_s"] if self.launch["timeout_s"] else math.inf
 
     def must_restart(self, report: dict[str, Any]) -> bool:
-        """Return whether the attempt went to a waiting worker that died for no known reason before the job began."""
+        """Return whether the attempt must be started again in a new process.
+
+        That is the case if it was given to a waiting worker, which died for no known reason before the job began.
+        """
         explained = report["failure"] or report["why"] or self.forced_end
         return self.used_waiting_worker and self.started_ms is None and not explained
 

@@ -226,7 +226,7 @@ class Guardian:
         if report.get("started_ms") is not None:
             attempt.started_ms = report["started_ms"]
             started = {"is": "started", "key": attempt.key, "started_ms": attempt.started_ms}
-            # If the report also has the result, the result is sent next, and both messages go to the node in one write.
+            # If the attempt has already ended, hold this message back to send it in one write with the result.
             self._node.send(started, at_once="status" not in report)
         if "broke" in report:
             self._node.send({"is": "log", "text": f"internal error in a shepherd: {report['broke']}"})
@@ -333,7 +333,8 @@ class Guardian:
     def _kill_overdue(self, instant: float) -> list[Attempt]:
         """Kill the processes of all attempts whose KILL is due, if their shepherds have not done it.
 
-        Returns the attempts whose shepherd has still not reported REPORT_WAIT_S seconds after their last process died.
+        Returns the attempts whose shepherd seems to hang: their last process died more than REPORT_WAIT_S seconds ago,
+        and there is still no report.
         """
         overdue = [a for a in self._attempts.values() if max(a.kill_at, a.kill_backoff.retry_at) <= instant]
         if not overdue:

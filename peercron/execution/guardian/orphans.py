@@ -12,7 +12,7 @@ from peercron.execution.termination import KillBackoff
 
 
 class Orphans:
-    """The attempts whose shepherd died without a report. They all end as soon as no orphaned process is left."""
+    """The attempts whose shepherd died without a report. They count as ended only when all orphans are dead."""
 
     def __init__(self) -> None:
         self.attempts: list[Attempt] = []
@@ -32,8 +32,8 @@ class Orphans:
     def kill(self, now: float, shepherds: Container[int]) -> list[Attempt]:
         """Kill all children of this process that are not shepherds, with their descendants.
 
-        If there was nothing left to kill, returns `attempts` and empties it, because these attempts have ended.
-        Otherwise returns an empty list. The caller must then try again at `kill_at`.
+        If no such process was alive, the attempts in `self.attempts` have ended: returns them, and clears that list.
+        Otherwise returns an empty list, and the caller must try again at `kill_at`.
         """
         processes = process_table()
         children = [p for p in processes.values() if p.parent == os.getpid() and p.pid not in shepherds]

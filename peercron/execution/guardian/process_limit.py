@@ -4,9 +4,9 @@ Without a cgroup the kernel does not count the processes of one tree: RLIMIT_NPR
 does not limit root. So the guardian counts them itself. An attempt that forks quickly may exceed its limit until the
 next count.
 
-Reading the whole process table is expensive. So the guardian first reads the host's total number of tasks, which the
-kernel keeps anyway. The guardian reads the table only if this total exceeds the limit of some attempt. It then reads
-the table every PROCESS_COUNT_S, or at once if the total has grown sharply.
+Reading the whole process table is expensive. So the guardian first reads the host's total number of tasks (processes
+and threads), which the kernel keeps anyway. The guardian reads the table only if this total exceeds the limit of some
+attempt. It then reads the table every PROCESS_COUNT_S, or at once if the total has grown sharply.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ class ProcessLimit:
         #: When to call `exceeded` again.
         self.check_at = -math.inf
         self._counted_at = -math.inf
-        #: The host's number of tasks at the last count.
+        #: Number of processes and threads on the host at the last count.
         self._tasks_then = 0
-        #: At the last count, the attempt closest to its limit could start this many more processes.
+        #: How many more processes any one attempt could have started at the last count without exceeding its limit.
         self._room = 0
 
     def exceeded(self, attempts: Iterable[Attempt], now: float) -> list[tuple[Attempt, int]]:
