@@ -16,7 +16,7 @@ _SH_LIKE = ("sh", "ash", "bash", "dash", "ksh", "mksh", "zsh")
 WAIT_FOR_ALL = "\ncode=$?; wait; exit $code"
 #: Maximum length of a command. Debian's cron refuses longer ones.
 _BYTES_MAX = 998
-#: Programs that leave a process running when they end, and subshells that start a process with & and then end.
+#: Matches commands that exit but leave a process running: programs such as nohup, and subshells such as `(sync &)`.
 _LEAVES_PROCESSES = re.compile(
     r"(?:^|[\s;&|(/])"
     r"(?:nohup|setsid|disown|daemonize|start-stop-daemon|screen\s+-d|tmux\s+new|(?:service\s+|init\.d/)\S+\s+(?:re)?start)\b"

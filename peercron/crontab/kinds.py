@@ -46,8 +46,8 @@ _PROGRAMS = frozenset(
         "zsh",
     }
 )  # fmt: skip
-#: Text that begins a shell command, and is hardly ever an argument of a program. So in `ops cd /srv && ./run`, the word
-#: `ops` must be a user.
+#: Matches text that typically begins a shell command and is hardly ever an argument. A word before such text is taken
+#: as a user name, like `ops` in `ops cd /srv && ./run`.
 _SHELL_SYNTAX = re.compile(r"\(|\{ |\[\[? |test -|if |cd /|command -")
 _USER_NAME = re.compile(r"[a-z_A-Z][\w.-]*\$?")
 #: Comments with the names of the columns, as in /etc/crontab and as `crontab -e` writes them.

@@ -38,7 +38,7 @@ class Source:
 
     @property
     def owner(self) -> str:
-        """Return the owner of the jobs.
+        """Return the value of the `owner` field for the jobs that are imported from this crontab.
 
         >>> Source("web1", "ann", "/root/ann.crontab").owner
         'crontab://ann@web1/root/ann.crontab'
@@ -51,9 +51,9 @@ class Source:
         return (head + path)[:NAME_LENGTH_MAX]
 
     def may_have_had(self, owner: str) -> bool:
-        """Return whether `owner` may come from an earlier import of this file, although it differs from `self.owner`.
+        """Return whether an earlier import of this file may have given its jobs `owner` instead of `self.owner`.
 
-        The owners differ if the earlier import was made by release 0.2.0, or in a container with another host name.
+        This happens if release 0.2.0 made that import, or if it ran in a container with another host name.
         """
         if owner.startswith(_SCHEME):
             host = self.other_host(owner)
@@ -65,7 +65,7 @@ class Source:
         return typed == own if typed.is_absolute() else typed.name == own.name
 
     def other_host(self, owner: str) -> str:
-        """Return the host in `owner` if it is the only difference from `self.owner`. Otherwise return an empty text."""
+        """If `owner` names the same user and path as this source but another host, return that host. Else return ""."""
         host = owner.removeprefix(_SCHEME).partition("/")[0].rpartition("@")[2]
         return host if host != self.host and replace(self, host=host).owner == owner else ""
 
@@ -79,8 +79,8 @@ class Adoption:
     taken_over: Mapping[str, str]
     #: Keys of existing jobs whose lines are no longer in the file.
     gone: tuple[str, ...]
-    #: Keys of jobs that the import does not change. An earlier import of this file may have created them, but they may
-    #: also belong to another host or user.
+    #: Keys of jobs that match no line of the file and have an uncertain origin: an earlier import of this file, or the
+    #: crontab of another host or user. The import does not change them.
     left_alone: tuple[str, ...]
     #: Other hosts from which a crontab with the same path and user was imported.
     other_hosts: tuple[str, ...] = ()
@@ -113,7 +113,7 @@ def adopt(jobs: Sequence[dict[str, Any]], existing: Sequence[Row], source: Sourc
                 found[n] = same[0]
                 rows.remove(same[0])
     named = tuple(job | {"name": found[n]["name"]} if n in found else job for n, job in enumerate(jobs))
-    # If a job that was imported from another file has the same name, this import becomes its owner.
+    # If a job of this crontab has the name of an existing job from another file, this import takes that job over.
     owners = {row["key"]: row.get("owner", "") for row in existing}
     left = [row for rows in by_work.values() for row in rows]
     hosts = {source.other_host(row.get("owner", "")) for row in existing}
@@ -131,7 +131,10 @@ def key_of(job: Row) -> str:
 
 
 def _may_run_on(row: Row, nodes: list[str] | None) -> bool:
-    """Return False if the job is restricted to nodes other than `nodes`: it then comes from another host's crontab."""
+    """Return whether the existing job has the same list of nodes as the import, or one of the two has no such list.
+
+    A job with a different list comes from another host's crontab.
+    """
     return not nodes or row.get("nodes", nodes) == nodes
 
 

@@ -22,7 +22,7 @@ from peercron.core.schedule.slots import check
 SHORTHANDS = "@yearly, @annually, @monthly, @weekly, @daily, @midnight and @hourly"
 _FIELDS = (MINUTE, HOUR, DAY_OF_MONTH, MONTH, DAY_OF_WEEK)
 _TERM = re.compile(r"(?:\*|(?P<low>[0-9A-Za-z]+)(?:-(?P<high>[0-9A-Za-z]+))?)(?:/(?P<step>[0-9]+))?")
-#: (syntax that Debian's cron does not know, but other schedulers do; advice for the user)
+#: Syntax of other schedulers that Debian's cron does not know. Each entry is a pattern and the advice for the user.
 _FOREIGN = (
     (re.compile(r"\?"), "write * instead of ?"),
     (re.compile(r"[Hh](\(.*\))?(/\d+)?"), "H is known to Jenkins and peercron, not to cron; write a number"),

@@ -22,7 +22,9 @@ LOWEST_PRIORITY: Final = 19
 
 
 def free_memory_last() -> None:
-    """Start a thread so that, if this process is killed, the kernel closes its files before freeing its memory.
+    """Make the kernel close this process's files before it frees the memory, in case the process is killed.
+
+    Starts an idle thread that shares the memory but not the files, and that ends last.
 
     Some containers forbid the system call `unshare`. There the thread ends at once and has no effect.
     """
@@ -30,8 +32,8 @@ def free_memory_last() -> None:
 
 
 def _outlive_the_others() -> None:
-    # Python's signal handler writes to a file descriptor to wake the event loop. This thread closes its copies of all
-    # descriptors, so other threads must receive the signals.
+    # Block all signals in this thread, so that other threads receive them. Python's signal handler wakes the event loop
+    # by writing to a file descriptor, and this thread is about to close its copies of all descriptors.
     signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     if not unshare_files():
         return

@@ -15,7 +15,7 @@ from typing import Final
 
 from peercron.clock import thread_seconds
 
-#: For `gc.set_threshold`. With these values, a collection of the younger generations takes some milliseconds at most.
+#: Arguments of `gc.set_threshold`. They limit a collection of the younger generations to a few milliseconds.
 THRESHOLDS: Final = (5_000, 10, 2)
 #: If a full collection takes longer than this, it has scanned many long-lived objects, so they are frozen afterwards.
 SLOW_S: Final = 0.004

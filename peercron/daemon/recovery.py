@@ -1,9 +1,10 @@
 """Disaster recovery: turns one surviving member into a new cluster, when the majority is lost for good.
 
-Recovery appends a configuration to the survivor's log in which the survivor is the only member. All entries in the log
-then count as committed. So no acknowledged write that this member has is lost. The new cluster gets another id, so the
-old members are refused if they come back. It also gets the next generation, so all its fencing tokens are larger than
-those of the old cluster.
+Recovery appends a new configuration to the survivor's log. In this configuration the survivor is the only member, so
+all entries in its log count as committed. So the cluster keeps every acknowledged write that reached the survivor.
+
+The new cluster gets another id, so the old members are refused if they come back. It also gets the next generation, so
+all its fencing tokens are larger than those of the old cluster.
 """
 
 from __future__ import annotations
@@ -121,7 +122,10 @@ class SurvivingMember:
         return identity
 
     def _disk(self) -> FolderDisk:
-        """Return the folder of the log. Raises DataDirError if it has no log files, to avoid creating a new log."""
+        """Return the folder of the log.
+
+        Raises DataDirError if the folder has no log files, because opening it would then create an empty log.
+        """
         folder = self._data_dir.path / "log"
         if not any(folder.glob("wal-*.log")):
             self.close()

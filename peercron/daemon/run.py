@@ -75,8 +75,8 @@ SEED_TIMEOUT_S: Final = 10.0
 SEED_PAUSE_S: Final = 1.0
 #: Pause between two tries to create the first token.
 FIRST_TOKEN_PAUSE_S: Final = 0.2
-#: If the cluster seems to be older than this node, the node does not create the first token, but waits this long for
-#: another node to create it. If there is still no token, the node then accepts requests without one.
+#: How long a node waits for another node to create the first token. It waits only if the cluster's log began before its
+#: own first start. If the cluster still has no token after this time, the node stops requiring one.
 FOUNDING_S: Final = 30.0
 #: With --expect, a founder exits if no leader is elected within this time after its start. At its next start it looks
 #: up the founders in DNS again, because some of them may have been replaced.
@@ -233,7 +233,7 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
 
 
 def _failure(node: Node, *, was_stopped: bool) -> tuple[PeercronError, int] | None:
-    """Return why the node must exit and the exit code, or None if it exits because of a signal or a halt.
+    """Return (error, exit code) for a node that must exit. Return None if the cause is a signal or a halt.
 
     Call this before `node.stop`, which may make the node leave its cluster. After that, the node would count as
     expelled although nothing is wrong.
@@ -312,7 +312,10 @@ async def _reload_modules(api: NodeApi, reloading: asyncio.Event) -> None:
 
 
 async def _warn_open_access(api: NodeApi) -> None:
-    """Log a warning if clients on other machines need no token. Only a ready node knows whether there are tokens."""
+    """Log a warning if clients on other machines need no token.
+
+    First waits until the node is ready, because only then does it know whether the cluster has tokens.
+    """
     await _wait_ready(api)
     if warning := api.open_access_warning:
         log.warning("open_access", extra={"reason": warning})

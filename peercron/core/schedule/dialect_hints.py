@@ -49,7 +49,7 @@ def translation(text: str) -> str:
 
 
 def _candidates(word: str) -> Iterator[tuple[str, str]]:
-    """Yield possible translations, the most certain first, each as (first words of the hint, cron expression)."""
+    """Yield possible translations as pairs (prefix of the hint, cron expression). The most certain one comes first."""
     plain = word.translate(_TYPOGRAPHIC)
     if f"@{word}" in NICKNAMES:
         yield "", f"@{word}"
@@ -74,7 +74,10 @@ def _candidates(word: str) -> Iterator[tuple[str, str]]:
 
 
 def _with_question_mark(fields: list[str]) -> Iterator[tuple[str, str]]:
-    """Translate fields with a `?`, which means "any day". Its position shows whether the first field is seconds."""
+    """Translate an expression that contains `?`, which means "any day".
+
+    The position of the `?` tells Quartz, which begins with the seconds, from AWS, which begins with the minutes.
+    """
     if len(fields) in (6, 7) and "?" in (fields[3], fields[5]):
         yield _quartz(fields)
     elif len(fields) == 6:

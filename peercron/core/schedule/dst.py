@@ -1,4 +1,4 @@
-"""Clock changes: turn local times into instants, also local times that a change skips or repeats.
+"""Converts local times to instants, and handles the local times that a clock change skips or repeats.
 
 A time zone is a sequence of periods with one offset each. The change between two periods either skips some local times
 (a gap) or repeats some (an overlap, with a first and a second pass). All values are seconds: instants since 1970 in
@@ -91,11 +91,17 @@ class Slots:
         return None
 
     def _dropped_before(self, repeated: int) -> int:
-        """Return how many of the repeated seconds have no slots in the first pass."""
+        """Return how many seconds before a clock change have no slots.
+
+        `repeated` is the number of seconds by which the clock is set back, so that they occur twice.
+        """
         return repeated if self.overlap is DstOverlap.SECOND else 0
 
     def _dropped_after(self, repeated: int) -> int:
-        """Return how many of the repeated seconds have no slots in the second pass."""
+        """Return how many seconds after a clock change have no slots.
+
+        `repeated` is the number of seconds by which the clock is set back, so that they occur twice.
+        """
         return repeated if self.overlap is DstOverlap.FIRST else 0
 
     def _above(self, here: int, offset: int) -> int:

@@ -67,7 +67,7 @@ def _trigger_in_words(trigger: Trigger, uid: str) -> str:
             zone = f" ({timezone})" if set(fields[-4:]) != {"*"} else ""
             try:
                 return cron_in_words(expression, pick_for(uid) if uid else None) + zone
-            except ExpressionError:  # a release with other rules has stored the expression
+            except ExpressionError:  # another release stored the expression, and this release cannot parse it
                 return expression
         case EveryTrigger(every_ms):
             return f"every {_duration(every_ms)}"
@@ -206,7 +206,7 @@ def _days_of_month(days: Values) -> str:
 
 
 def _weekdays(weekdays: Values, article: str = "") -> str:
-    """Return the names of weekdays. `article` stands before a single weekday."""
+    """Return the names of weekdays. If there is only one name, prefix it with `article`, as in "a Monday"."""
     numbers = sorted((number - 1) % DAY_OF_WEEK.size for number in _numbers(weekdays))
     parts = [_listed(numbers, _WEEKDAYS.__getitem__)] if numbers else []
     parts += [_special_weekday(value) for value in sorted(str(v) for v in weekdays if isinstance(v, str))]
@@ -214,7 +214,10 @@ def _weekdays(weekdays: Values, article: str = "") -> str:
 
 
 def _special_weekday(value: str) -> str:
-    """Return the text of a value such as 5#2 (second Friday) or L5 (last Friday; cron expressions have 5L)."""
+    """Describe a parsed weekday value such as 5#2 (the second Friday) or L5 (the last Friday).
+
+    Users write 5L in a cron expression, and the parser turns it into L5.
+    """
     day, hash_sign, nth = value.partition("#")
     name = _WEEKDAYS[(int(day.removeprefix("L")) - 1) % DAY_OF_WEEK.size]
     return f"the {_ORDINALS[int(nth)] if hash_sign else 'last'} {name} of the month"

@@ -44,7 +44,9 @@ def is_quiet(hours: str, timezone: str, now_ms: int) -> bool:
 
 
 def last_time_of_day(text: str, timezone: str, now_ms: int) -> int:
-    """Return the last instant up to `now_ms` with this time of day, in UTC ms, or 0 if `text` is invalid.
+    """Return when it was last the time of day `text` in `timezone`, at or before `now_ms`.
+
+    The result is in UTC milliseconds. It is 0 if `text` is not a time of day.
 
     >>> last_time_of_day("07:00", "Europe/Berlin", 43_200_000)
     21600000

@@ -96,16 +96,16 @@ class NodeSlots(NamedTuple):
     shares: tuple[Share, ...]
 
     def next_after(self, after_ms: int, slots_max: int = SLICE_SLOTS_SEARCHED_MAX) -> tuple[int | None, int]:
-        """Return the node's first slot after an instant, and the time up to which this function has searched.
+        """Search for the node's first slot after `after_ms`. Return (slot, instant at which the search stopped).
 
         Examines at most `slots_max` slots, including those of other nodes.
 
-        If the slot is None, the caller can continue the search from that time. If the time is INSTANT_NEVER, the node
-        has no more slots. Raises ScheduleError.
+        The slot is None if the search found none. The caller can then continue the search from the returned instant.
+        If that instant is INSTANT_NEVER, the node has no more slots. Raises ScheduleError.
         """
         at_ms = max(after_ms, self.shares[0].since_ms)
-        # Some jobs have all their slots on one node. For example, if three nodes take turns every 5 s, it is the same
-        # node's turn every day at 02:00. For the other nodes, the search finds nothing, and ends at this limit.
+        # Limit how far ahead the search goes, because a node may never get a slot. For example, if three nodes take
+        # turns every 5 s, a daily slot at 02:00 always belongs to the same node.
         until_ms = at_ms + SLICE_SEARCH_AHEAD_MS_MAX
         for _ in range(slots_max):
             slot_ms = next_slot(self.trigger, at_ms, self.uid)
@@ -158,7 +158,11 @@ class NodeSlots(NamedTuple):
         return min(ends, default=None)
 
     def _turn_ended(self, slot_ms: int) -> int:
-        """Return the last instant of the node's previous slice or of the previous assignment, whichever is later."""
+        """Return the instant at which a backward search continues after it has found a slot of another node.
+
+        This is the last instant of this node's latest slice before `slot_ms`. If the node had no such slice under the
+        slot's assignment, it is the last instant of the previous assignment.
+        """
         found = _share_at(self.shares, slot_ms)
         assert found is not None, "only slots after the start of the first assignment are examined"
         share = found[0]
@@ -171,9 +175,10 @@ class NodeSlots(NamedTuple):
 def rearranged(slices: Slices, slice_ms: int, nodes: tuple[str, ...], now_ms: int, keep: int) -> Slices:
     """Return the job's assignments, updated so that the last one has this slice length and these nodes.
 
-    An assignment says which node owns which slice from some instant on. Assignments that begin later than
-    SLICE_HANDOVER_MS from now are dropped. If the last one left has other nodes or another slice length, a new one is
-    added. It begins at the end of a slice, at least SLICE_HANDOVER_MS from now. By then, every connected node knows it.
+    An assignment says which node owns which slice from some instant on. The function first drops the assignments that
+    begin more than SLICE_HANDOVER_MS from now. Then it appends a new assignment, unless the last remaining one already
+    has these nodes and this slice length. The new assignment begins at the end of a slice, at least SLICE_HANDOVER_MS
+    from now. By then, every connected node knows it.
 
     `keep`: maximum number of returned assignments.
     """
@@ -187,9 +192,9 @@ def rearranged(slices: Slices, slice_ms: int, nodes: tuple[str, ...], now_ms: in
 
 
 def stands_for_all(entry: SliceEntry, after_ms: int) -> SliceEntry:
-    """Return the entry with a reason that says: this entry also stands for the slots between `after_ms` and its own.
+    """Return a copy of the entry whose reason adds that it also covers all earlier slots since `after_ms`.
 
-    The ledger has no room for an entry for each of these slots.
+    One entry covers them all because the ledger has no room for one entry per slot.
     """
     return replace(entry, reason=coded("stands_for_all", entry.reason, after_ms))
 

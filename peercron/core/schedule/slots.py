@@ -57,8 +57,8 @@ RULES_KEPT = 8_192
 CALENDARS_KEPT = 4_096
 #: Maximum number of cached search results in each direction: the next matching day, and the previous one.
 DAYS_KEPT = 32_768
-#: An expression is invalid if it matches no date. To check this, croniter searches 50 years, beginning with this day.
-#: Every possible date occurs in 50 years. The day is a number of days since 1970.
+#: The day (counted from 1970) on which the search for a matching date begins when an expression is validated. croniter
+#: searches 50 years, in which every possible date occurs. If it finds no match, the expression is invalid.
 PROBE_DAY = 0
 SECOND_MS = 1_000
 

@@ -21,7 +21,7 @@ import tzdata
 
 #: The release of the time zone data, like 2026f.
 TZDATA_VERSION: Final[str] = tzdata.IANA_VERSION
-#: zoneinfo itself caches only eight time zones; there are about 600.
+#: Maximum number of cached time zones. About 600 exist, and the cache of zoneinfo holds only eight.
 ZONES_KEPT = 640
 #: Maximum number of cached results of `_changes`. They cover about 40 years of a hundred time zones.
 BLOCKS_KEPT = 4_096
@@ -73,7 +73,9 @@ def zone_in_any_case(text: str) -> str:
 
 
 def similar_zone(text: str) -> str:
-    """Suggest a time zone for an unknown name: one with the same city or offset, or a similar spelling, or else "".
+    """Return the time zone that the user probably meant by an unknown name, or "" if there is no suggestion.
+
+    The suggested zone has the same city, the same offset, or a similar spelling.
 
     >>> similar_zone("new york"), similar_zone("UTC+1"), similar_zone("Europe/Berln")
     ('America/New_York', 'Etc/GMT-1', 'Europe/Berlin')
@@ -137,7 +139,7 @@ def _changes(zone: ZoneInfo, block: int) -> tuple[ClockChange, ...]:
 
 
 def _change_between(zone: ZoneInfo, low: int, high: int, before: int, after: int) -> ClockChange:
-    """Return the change between `low`, with the old offset, and `high`, with the new one."""
+    """Find a clock change by bisection. The offset is `before` at the instant `low`, and `after` at `high`."""
     while high - low > 1:
         middle = (low + high) // 2
         if offset_at(zone, middle) == before:

@@ -77,10 +77,10 @@ def _flaw_of_timing(check: Check, key: str) -> str:
 
 
 def _flaw_of_probe(probe: Probe, key: str, *, http: str, endpoint: str) -> str:
-    """Check a probe.
+    """Return the first problem with a probe as a reason code, or an empty text.
 
-    The other arguments name keys of jobs.toml in messages. `key` is the probe's table. Within this table, `http` is the
-    key of a URL probe, and `endpoint` is the key of a port probe.
+    The reason tells the user which key of jobs.toml is wrong. For this, `key` is the name of the probe's table. In that
+    table, `http` is the key of a URL probe, and `endpoint` is the key of a port probe.
     """
     match probe:
         case ProcessProbe(pid_file, name):

@@ -1,4 +1,6 @@
-"""Validation of job definitions. A problem is a reason code whose sentence begins with the key in jobs.toml.
+"""Validation of job definitions.
+
+Each problem is returned as a reason code. The message for the code begins with the invalid key of jobs.toml.
 
 Cron expressions and time zones are only checked for their length here. Whether they are valid depends on the time zone
 data of the machine, and members with different data would get different results. So the schedule is fully checked
@@ -237,7 +239,10 @@ def _flaw_of_slices(definition: Definition) -> str:
 
 
 def _flaw_without_quorum(definition: Definition) -> str:
-    """Return the first setting that needs a leader, as a reason code, or an empty text."""
+    """Check a job in mode slice with on_absent = skip. Such a job runs without a leader.
+
+    Returns a reason code for the first setting that needs a leader, or an empty text if there is none.
+    """
     if not isinstance(definition.trigger, CronTrigger | EveryTrigger | AtTrigger):
         return coded("slice_trigger")
     if definition.overlap not in _OVERLAPS_WITHOUT_QUORUM:

@@ -19,8 +19,8 @@ from peercron.core.model.task_kinds import ClassTask, CommandTask, EnvEntry, Htt
 from peercron.core.reasons import coded
 
 _DOTTED = r"[A-Za-z_][A-Za-z0-9_]*(?:\.[A-Za-z_][A-Za-z0-9_]*)*"
-#: Accepts only ASCII names. Which other characters are allowed in a name depends on the version of Python, and members
-#: may run different versions.
+#: Matches `module:Class`, with ASCII names only. Python versions differ in the non-ASCII characters that they allow in
+#: names, and members may run different versions.
 _TARGET = re.compile(f"{_DOTTED}:{_DOTTED}")
 _METHOD = re.compile(r"[A-Z]{1,16}")
 

@@ -31,8 +31,8 @@ RUNNING_NAMED: Final = 10
 PROBLEMS_NAMED: Final = 100
 #: The report examines at most this many of the runs that wait for a node, the oldest first.
 WAITING_EXAMINED: Final = 1_000
-#: The report flags a run as too long if it exceeds both LONG_MS_MIN and LONG_FACTOR times the duration of its job's
-#: longest recent successful run.
+#: The report flags a run as too long if it takes more than LONG_FACTOR times as long as the job's longest recent
+#: successful run. A run of up to LONG_MS_MIN is never flagged.
 LONG_FACTOR: Final = 2
 LONG_MS_MIN: Final = 60_000
 
@@ -132,7 +132,8 @@ def _repair(state: ClusterState, trouble: Trouble) -> str:
     """Return the command that runs the job or its flow again, or that shows why the job cannot run."""
     row, definition = trouble.newest, state.jobs[trouble.newest.job_uid].definition
     if is_leaderless(definition) or any(_lacks_node(state, run) for run in _live_runs(state, row.job_uid)[:1]):
-        return f"peercron job explain {short_name(row.job_key)}"  # a new run would be refused or have no node
+        # Another run would not help: the cluster would refuse it, or no node could take it.
+        return f"peercron job explain {short_name(row.job_key)}"
     if find_flow(state, row.flow) is not None and not trouble.is_missed:
         return f"peercron flow retry {row.flow}"
     allows_backfill = isinstance(definition.trigger, TIMED) and definition.overlap is not Overlap.REPLACE
@@ -190,10 +191,10 @@ def _started_ms(state: ClusterState, run: Run) -> int:
 
 
 def problem_lines(state: ClusterState, named: Collection[tuple[str, str]]) -> Iterator[ReportLine]:
-    """Yield a line for each open problem that the report does not name yet: the oldest first, at most PROBLEMS_NAMED.
+    """Yield a line for each open problem that is not in the report yet, oldest first, up to PROBLEMS_NAMED lines.
 
-    Examples are a full disk, and a job that failed before the period that the report covers. `named`: (kind, subject)
-    of each problem that the report names already.
+    Such a problem can be a full disk, or a job that failed before the period that the report covers.
+    `named` has a pair (kind, subject) for each problem that is already in the report.
     """
     rows = [problem for problem in state.problems.values() if not _is_named(state, problem, named)]
     for problem in sorted(rows, key=lambda problem: problem.since_ms)[:PROBLEMS_NAMED]:

@@ -37,10 +37,10 @@ class Shortage:
 
 
 def full_members(state: ClusterState, run: Run) -> tuple[str, ...]:
-    """Return the ids of the members that the run waits for, if all of them are full. Otherwise return an empty tuple.
+    """If a run waits because all members that could take it are full, return their ids. Otherwise return ().
 
-    The run can also wait for a member that is below its `runs_max` but busy starting other attempts. Such a member does
-    not count as full, so the result is then empty.
+    A member is full when it has reached its `runs_max`. A member that is only busy starting other attempts is not full,
+    although a run may wait for it too.
     """
     job = state.jobs.get(run.job_uid)
     if state.level < ROOM_LEVEL or run.id not in state.unplaced or job is None:

@@ -47,9 +47,9 @@ LIVE_FLOWS_EXPLAINED = 5
 
 
 def explain(state: ClusterState, job: Job) -> dict[str, Any]:
-    """Return as JSON why the job runs or does not run, and what it waits for.
+    """Return a JSON object that explains why the job runs or does not run, and what it waits for.
 
-    `why` lists sentences, the most important one first. The other fields have data for programs.
+    Its field `why` lists sentences, the most important one first. The other fields have data for programs.
     """
     live = [state.runs[run_id] for run_id in state.live_runs.get(job.uid, ())]
     nodes = {member.info.name: ineligibility(state, job.definition, member) for member in state.members.values()}
@@ -104,7 +104,7 @@ def _live_runs(state: ClusterState, job: Job, live: list[Run]) -> Iterator[str]:
 
 
 def _working(state: ClusterState, live: list[Run]) -> Iterator[Run]:
-    """Yield the runs. Instead of a run with shards, yield its live shards."""
+    """Yield the runs in `live`, but replace each sharded run with its live shards."""
     for run in live:
         yield from live_shards(state, run) if run.shards else (run,)
 
@@ -118,7 +118,10 @@ def _full_nodes(state: ClusterState, job: Job, live: list[Run]) -> Iterator[str]
 
 
 def _live_flows(state: ClusterState, job: Job) -> Iterator[str]:
-    """Say what a job with `after` still waits for in the oldest live flows, and how many newer ones there are."""
+    """Yield a sentence for each live flow in which the job still waits for the jobs in its `after` setting.
+
+    Only the oldest LIVE_FLOWS_EXPLAINED flows get a sentence each. A last sentence counts the other flows.
+    """
     if not job.definition.after:
         return
     waiting = ((flow, state.flow_steps[flow.id]) for flow in state.flows.values())

@@ -25,7 +25,7 @@ MINUTE_MS: Final = 60_000
 SLOTS_NAMED: Final = 5
 #: The kinds of cluster-wide incidents that the explanation mentions.
 _CHANGES: Final = frozenset({"paused", "resumed", "recovered", "restored"})
-#: The explanation names incidents that were at most this long before or after the instant in question.
+#: The explanation mentions only incidents within this time before or after the requested time.
 NEAR_MS: Final = 30 * MINUTE_MS
 
 

@@ -187,7 +187,7 @@ def _standing(known: KnownFlow, steps: Iterable[dict[str, Any]]) -> tuple[FlowSt
 
 
 def _in_words(steps: Iterable[dict[str, Any]]) -> str:
-    """Describe the state of the one step in `steps` and its reason. Returns "" if `steps` is empty.
+    """Return a step's name, state and reason as a text. `steps` has one step or none; with none, the text is "".
 
     >>> _in_words([{"job": "default/clean_a", "state": "failed", "reason": "exit code 1"}])
     'clean_a failed: exit code 1'

@@ -1,6 +1,7 @@
 """The order in which jobs were created, for lists that are read page by page.
 
-The uid of a job says when it was created, so a page can begin after a job that has been deleted since.
+The uid of a job encodes when the job was created. So the next page can be found even if the last job of the previous
+page has been deleted.
 """
 
 from __future__ import annotations

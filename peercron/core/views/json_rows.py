@@ -81,7 +81,9 @@ def _mode_of(state: ClusterState, run: Run) -> str | None:
 
 
 def _shards_view(state: ClusterState, run: Run) -> dict[str, Any]:
-    """Return the fields about the shards of a run, or about the parent of a shard. Returns {} for other runs.
+    """Return the JSON fields that link a sharded run to its shards, or a shard to its parent run.
+
+    Returns {} for other runs.
 
     In mode contend, the field `asked` lists the nodes that have not yet answered whether they can take the run.
     """

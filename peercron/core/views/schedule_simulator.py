@@ -118,7 +118,8 @@ def simulate_slices(
 ) -> Iterator[SimulatedEvent]:
     """Simulate the slots of a job in mode slice between two instants, as if the clocks of all nodes were correct.
 
-    Yields nothing for a job whose slots the leader fires. Uses the job as it is at the time of this call.
+    Yields nothing unless the job has mode slice and on_absent = skip, because the leader fires all other jobs.
+    Uses the job as it is at the time of this call.
     """
     plan = plan_of(state, uid)
     if plan is None:

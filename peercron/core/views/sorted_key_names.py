@@ -21,8 +21,8 @@ SORTED_AT_ONCE = 20_000
 def sort_keys(state: ClusterState, namespace: str) -> Iterator[None]:
     """Update the cached order of a namespace's keys. Yields after each step, so that the caller can pause there.
 
-    The state may change during a pause. If fewer than SORTED_AT_ONCE keys are missing from the cached order, nothing is
-    done, because `names_after` can sort that few keys on each call.
+    The state may change during a pause. Does nothing if the cached order lacks fewer than SORTED_AT_ONCE keys, because
+    `names_after` then sorts the missing keys quickly enough on each call.
     """
     entries, known = state.keys.get(namespace, {}), state.key_orders.get(namespace, KeyOrder())
     if len(list(islice(_names_since(entries, known.through), SORTED_AT_ONCE))) < SORTED_AT_ONCE:
@@ -35,7 +35,7 @@ def sort_keys(state: ClusterState, namespace: str) -> Iterator[None]:
         part, names[-SORTED_AT_ONCE:] = names[-SORTED_AT_ONCE:], []
         there = [name for name in part if name in entries]
         parts.append(sorted(name for name in there if entries[name].created > known.through))
-        # Stop at a key that is already in the cached order: the keys left in `names` are older, so they are in it too.
+        # Stop at the first key that is already cached. The remaining keys in `names` are older, so they are cached too.
         is_known = any(entries[name].created <= known.through for name in there)
         yield
     order: list[str] = []

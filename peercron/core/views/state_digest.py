@@ -44,7 +44,7 @@ def _replicated() -> tuple[str, ...]:
 
 @cache
 def _late_tables() -> dict[str, Any]:
-    """Return field name -> default value, for the fields of ClusterState that were added after feature level 1."""
+    """Return the default value of each ClusterState field that was added after feature level 1, by field name."""
     return {field.name: default_of(field) for field in late_fields(ClusterState)}
 
 
