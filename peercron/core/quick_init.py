@@ -1,4 +1,4 @@
-"""Speeds up the constructors of dataclasses, because each write creates several such objects on every member."""
+"""Speeds up the constructors of dataclasses. Each write to the state calls several of them on every member."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class _Slots(NamedTuple):
-    """Functions for one kind of row: one reads all fields at once, the others each set a field of a new row."""
+    """The accessors of one dataclass. `values_of` reads all fields at once. Each setter sets one field of a new row."""
 
     values_of: Callable[[Any], tuple[Any, ...]]
     setters: tuple[Callable[[Any, Any], None], ...]

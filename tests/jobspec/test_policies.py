@@ -89,7 +89,7 @@ def test_own_limits_of_history_and_outputs_are_read_and_rendered() -> None:
         ({"every": None, "jitter": "1s"}, "jitter", "only with schedule, every or at"),
         ({"retry": {"max": 1}, "guarantee": "at_most_once"}, "retry", "starts the same slot again"),
         ({"params": {"day": ["mon"]}}, "params.day", "text, a number, true or false"),
-        ({"params": {"1x": "mon"}}, "params", "not a name of letters"),
+        ({"params": {"1x": "mon"}}, "params", "not a valid name"),
         ({"mode": "queue"}, "queue", 'for example, queue = "mail"'),
         ({"queue": "mail"}, "queue", 'needs mode = "queue" if the job has'),
         ({"mode": "queue", "queue": "m", "guarantee": "at_most_once"}, "guarantee", "delivers an item again"),

@@ -39,13 +39,13 @@ def queue_index(state: ClusterState, key: str) -> QueueIndex:
 
 
 def posted_run(state: ClusterState, queue_key: str, item: Item) -> Run | None:
-    """Return the live run that this item stands for in mode queue, or None if there is no such run."""
+    """Return the live run for which a job in mode queue created this item, or None if there is no such run."""
     run = state.runs.get(item.key) if item.key else None
     return run if run is not None and run.posted == queue_key else None
 
 
 def run_to_continue(state: ClusterState, job_uid: str, queue_key: str, item: Item) -> Run | None:
-    """Return the existing run that processes the item when this job receives it, or None if a new run is needed.
+    """Return the run that continues when this job receives the item, or None if the item needs a new run.
 
     In mode queue, each run has its own item in the queue. The run continues when its job receives this item. There is
     one exception: if the run's process has returned the item to the queue but is still running, the item needs a new
@@ -76,7 +76,7 @@ def payload_of(run: Run) -> bytes:
 def item_of(state: ClusterState, run: Run) -> dict[str, Any]:
     """Return the queue and the id of the item that belongs to a run, or {} if the run has no item.
 
-    The run processes this item, or waits until its job receives the item.
+    Either the run is processing the item, or it is still waiting for its job to receive the item.
     """
     delivery = state.deliveries.get(run.delivery)
     if delivery is not None:
@@ -96,7 +96,9 @@ def item_facts(state: ClusterState, run: Run) -> dict[str, Any]:
 
 
 def with_item(state: ClusterState, run: Run, task: Task) -> tuple[Task, dict[str, str]]:
-    """Return the task and the variables that give a run its queue item. If there is no item, there are no variables.
+    """Return the task and the environment variables with which a run is started, so that it gets its queue item.
+
+    If the run has no item, return the unchanged task and no variables.
 
     A JSON payload goes into PEERCRON_ITEM, and a binary one into PEERCRON_ITEM_BASE64. If the payload is too long for a
     variable, neither is set. The run can then read it from GET /v1/queues/{namespace}/{name}/items/{id}.

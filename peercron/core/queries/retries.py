@@ -21,7 +21,7 @@ FAILURES = frozenset({AttemptState.FAILED, AttemptState.TIMED_OUT})
 #: is fast. After the second, the pause is at most LOST_BASE_MS. Each further one doubles this limit, up to LOST_CAP_MS.
 LOST_BASE_MS = 1_000
 LOST_CAP_MS = 60_000
-#: From this feature level on, attempts that are lost before they start count less: see UNSTARTED_FREE.
+#: From this feature level on, the exception that is described at UNSTARTED_FREE applies.
 UNSTARTED_LEVEL = 3
 #: If an attempt is lost before it starts, the next pause is not doubled. This exception applies to at most this many
 #: losses of a run. Further losses double the pause, because the node or the cluster probably has a lasting problem.
@@ -41,7 +41,10 @@ def failures(run: Run) -> int:
 
 
 def prefer_by_policy(run: Run, candidates: Sequence[Member]) -> Sequence[Member]:
-    """Return the candidates that the job's `retry.on` prefers after a failure, or else all candidates."""
+    """Return the candidates that the job's `retry.on` prefers for a retry after a failed attempt.
+
+    Return all candidates if the run has not just failed, or if none of them is preferred.
+    """
     last = run.attempts[-1] if run.attempts else None
     if last is None or last.state not in FAILURES or run.definition is None:
         return candidates
@@ -68,8 +71,10 @@ def pause_after_failure_ms(run: Run) -> int:
 def pause_after_loss_ms(run: Run, level: int) -> int:
     """Return the pause before the next attempt, after the last one was lost.
 
-    The pause slows down a run that crashes node after node. An attempt that was lost before it started cannot have
-    crashed its node, so the first UNSTARTED_FREE of these losses do not count. `level`: the cluster's feature level.
+    A run can crash each node that it runs on, and the pause slows such a run down. An attempt that was lost before it
+    started cannot have crashed its node, so the first UNSTARTED_FREE of these losses do not count.
+
+    `level`: the cluster's feature level.
     """
     lost = [attempt for attempt in run.attempts if attempt.state is AttemptState.LOST]
     unstarted = sum(attempt.started_ms is None for attempt in lost) if level >= UNSTARTED_LEVEL else 0
@@ -82,10 +87,10 @@ def pause_after_loss_ms(run: Run, level: int) -> int:
 
 
 def node_awaited_until_ms(shard: Run, now_ms: int) -> int:
-    """Return the end of the current pause in which a lost shard waits for its node, or 0 if the shard does not wait.
+    """Return when the shard's current retry pause ends, or 0 if the shard is not waiting for its node.
 
-    The shard waits through one pause for each retry that it has left. At the end of each pause, the shard runs again if
-    its node is back.
+    A shard whose attempt was lost waits for its node to come back. It waits one pause for each retry that it has left.
+    At the end of each pause, the shard runs again if its node is back.
     """
     assert shard.definition is not None, "a shard has a definition from its creation on"
     last = shard.attempts[-1] if shard.attempts else None
@@ -128,9 +133,7 @@ def start_delay(state: ClusterState, job: Job, run: Run) -> str:
 
 
 def jittered_pause(pause_ms: int, seed: str) -> int:
-    """Return a duration between half of the pause and all of it, so that runs that failed together retry at different
-    times.
-    """
+    """Return 50% to 100% of `pause_ms`, so that runs that failed together retry at different times."""
     half_ms = pause_ms // 2
     return pause_ms - half_ms + hash_below(seed, half_ms + 1)
 

@@ -66,7 +66,10 @@ def find_entry(state: ClusterState, run_id: str) -> LedgerEntry | None:
 
 
 def runs_of(state: ClusterState, job_uid: str) -> Iterator[Run]:
-    """Yield the live runs of a job, newest first. Then yield its ended runs that are kept in full, last ended first."""
+    """Yield the live runs of a job, newest first. Then yield its ended runs, starting with the one that ended last.
+
+    An ended run is left out if only its ledger entry remains.
+    """
     for run_id in reversed(state.live_runs.get(job_uid, ())):
         yield state.runs[run_id]
     yield from _unpacked_runs(state, job_uid, reversed(state.ended_runs.get(job_uid, ())))
@@ -151,7 +154,7 @@ def _older_runs(state: ClusterState, after: Place | None) -> list[str]:
     """Return the ids of the live runs that are older than the newest RECENT_RUNS_KEPT runs, newest first."""
     newer = frozenset(state.recent_runs.values())
     rows = [(run.created_ms, run.id) for run in state.runs.values() if not run.parent and run.id not in newer]
-    # If the list continues after one of these older runs, return only the runs that are older than that one.
+    # If the cursor `after` points at one of these old runs, return only the runs that are even older.
     if after is not None and after.number < state.run_count - RECENT_RUNS_KEPT:
         rows = [row for row in rows if row < (after.created_ms, after.run_id)]
     return [run_id for _, run_id in sorted(rows, reverse=True)]

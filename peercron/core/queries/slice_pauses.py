@@ -1,4 +1,4 @@
-"""Mode slice with on_absent = skip: tells whether a slot was skipped for a pause of its job or of the cluster."""
+"""Mode slice with on_absent = skip: tells which pause caused a slot to be skipped, the job's or the cluster's."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ CLUSTER_PAUSE_LEVEL: Final = 3
 
 
 def cluster_pause_after_ms(state: ClusterState, job: Job) -> int:
-    """Return the instant after which the job's slots are skipped because the cluster is paused, not the job.
+    """Return the instant after which the job's paused slots get the reason "cluster_paused" instead of "job_paused".
 
-    Return INSTANT_NEVER if there is no such instant. While both are paused, the job's pause is given as the reason, as
-    in the other modes.
+    Return INSTANT_NEVER if there is no such instant. While both the job and the cluster are paused, the reason is
+    "job_paused", as in the other modes.
     """
     own_ends_ms = (job.pause_end_ms or INSTANT_NEVER) if job.paused else state.cursors[job.uid].paused_through_ms
     is_longer = state.paused or state.paused_through_ms > own_ends_ms

@@ -34,7 +34,7 @@ MARK: Final = "\x1f"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 #: Codes that extend another reason. That reason is their first argument.
 JOINED: Final = frozenset({"and", "stands_for_all"})
-#: A number with a singular and a plural in a sentence. The groups are the argument's index and the plural.
+#: Matches a placeholder such as {0:run|runs}. Group 1 is the argument's index, and group 2 is the plural.
 _COUNTED: Final = re.compile(r"\{(\d):[^|}]*\|([^}]*)\}")
 
 
@@ -114,9 +114,10 @@ def shortened(text: str, length: int) -> str:
 
 
 def coded_again(text: str) -> str:
-    """Turn a reason from the state into a `Coded` again, so that `shortened` cuts only its longest argument.
+    """Return a stored reason as a `Coded` object. Free text is returned unchanged.
 
-    Free text is returned unchanged.
+    The state keeps coded reasons as plain str. Convert one before you pass it to `shortened`, which would otherwise
+    treat it as free text and cut off its end.
     """
     found = _parsed(text)
     return text if found is None else _coded_parts(found)
@@ -226,5 +227,5 @@ def _level_2_text(text: Coded) -> str:
 
 @cache
 def _level_2_template(code: str) -> str:
-    """Return the sentence of release 0.2.0 for `str.format`. That release always uses the plural, even after 1."""
+    """Return the format string that release 0.2.0 has for this code. That release has no singulars: "1 runs"."""
     return LEVEL_2_TEXTS.get(code) or _COUNTED.sub(r"{\1} \2", TEXTS[code])

@@ -106,7 +106,7 @@ def decide(
 
 
 def _held(state: ClusterState, member_id: str, session: int) -> dict[str, int]:
-    """Return run id -> token of the live attempts of this session. A session that is not open has none."""
+    """Return the tokens of this session's live attempts, keyed by run id. Return {} if the session is not open."""
     return state.live_attempts.get(member_id, {}) if has_open_session(state, member_id, session) else {}
 
 

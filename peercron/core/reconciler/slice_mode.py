@@ -32,8 +32,8 @@ class SlicePlan:
     job: Job
     cursor: Cursor
     slices: Slices
-    #: `job` and `cursor` do not distinguish a pause of the cluster from a pause of the job. This instant does: a paused
-    #: slot after it is skipped because of the cluster's pause, an earlier one because of the job's.
+    #: Paused slots after this instant get the reason "cluster_paused". Other paused slots get "job_paused".
+    #: This field is needed because `job` and `cursor` do not tell whether the cluster or the job was paused.
     cluster_pause_after_ms: int = INSTANT_NEVER
 
     def own(self, node: str) -> NodeSlots:

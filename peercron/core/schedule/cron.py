@@ -35,7 +35,7 @@ NICKNAMES = {
     "@annually": "0 0 1 1 *",
 }
 
-#: The croniter expression that matches every day. With it, `slots` finds the next day without a search.
+#: The croniter expression that matches every day. The module `slots` recognizes it and skips calling croniter.
 EVERY_DAY = "0 0 * * *"
 
 
@@ -87,7 +87,7 @@ DAY_OF_WEEK = Field(
 )
 FIELDS = (SECOND, MINUTE, HOUR, DAY_OF_MONTH, MONTH, DAY_OF_WEEK)
 
-#: Returns a number of 0 or more for the `H` of a field. It is always the same for one job and field.
+#: A function that picks a number (0 or more) for the `H` in a field. The same job and field always get the same number.
 Pick = Callable[[Field], int]
 #: The values of a field: numbers, and special days in croniter's syntax.
 Values = set[int | str]
@@ -99,8 +99,8 @@ class Expression:
 
     times: TimesOfDay
     days: tuple[str, ...]
-    #: True: neither minute nor hour begins with `*`. At a clock change, such an expression counts as a time of day, not
-    #: as an interval.
+    #: True if neither the minute field nor the hour field begins with `*`. When daylight saving time begins or ends,
+    #: such an expression is treated as a fixed time of day. All others are treated as intervals.
     fixed_time: bool
 
 
@@ -120,7 +120,10 @@ def parse(text: str, pick: Pick) -> Expression:
 
 
 def read_values(text: str, pick: Pick) -> tuple[list[Values], list[str]]:
-    """Return the values of the six fields and their texts in capitals, seconds first. Raises ExpressionError."""
+    """Return two lists: the values of each of the six fields, and the text of each field in upper case.
+
+    Both lists begin with the field for seconds. Raises ExpressionError.
+    """
     columns = _columns(text)
     values = [_read_field(field, column, pick) for field, column in zip(FIELDS, columns, strict=True)]
     return values, [column.text for column in columns]
@@ -147,7 +150,7 @@ class _Column:
     at: int
 
 
-#: A number or name, a range or a star, with or without a step.
+#: Matches a single value (`5`, `MON`), a range (`1-5`) or `*`. Each of them may be followed by a step (`/2`).
 _TERM = re.compile(r"(?:\*|(?P<low>[0-9]+|[A-Z]{3})(?:-(?P<high>[0-9]+|[A-Z]{3}))?)(?:/(?P<step>[0-9]+))?")
 _SPREAD = re.compile(r"H(?:\((?P<low>[0-9]+)-(?P<high>[0-9]+)\))?(?:/(?P<step>[0-9]+))?")
 _NTH_WEEKDAY = re.compile(r"(?P<day>[0-9]+|[A-Z]{3})#0*(?P<nth>[1-5])")

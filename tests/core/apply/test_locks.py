@@ -415,7 +415,7 @@ def test_a_deadlock_through_the_queue_is_found() -> None:
     verdict = apply(state, ask("R1", "y"), NOW)
     assert isinstance(verdict, Refused)
     assert words(verdict.detail) == (
-        "R1 waits for default/y, which R2 holds; R2 waits for default/r, in whose queue W is ahead; "
+        "R1 waits for default/y, which R2 holds; R2 waits for default/r, and W is ahead of it in the queue; "
         "W waits for default/r, which R1 holds"
     )
 

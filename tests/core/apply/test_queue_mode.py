@@ -109,8 +109,8 @@ def test_a_slot_becomes_an_item_that_a_node_with_room_receives() -> None:
     (run_,) = apply_plans(state)
     assert (run_.id, run_.state) == (waiting.id, RunState.RUNNING)
     assert (
-        words(attempt_of(run_).why)
-        == f"item {item.id} of queue default/q was next; the node ran 0 attempts of the job (concurrency.per_node = 1)"
+        words(attempt_of(run_).why) == f"item {item.id} of queue default/q was next; "
+        "the node was running 0 attempts of the job (concurrency.per_node = 1)"
     )
     view = find_run_view(state, run_.id) or {}
     assert (view["mode"], view["queue"], view["item"]) == ("queue", "default/q", item.id)
@@ -354,7 +354,7 @@ def test_a_run_fails_if_an_earlier_item_had_the_same_key() -> None:
     assert isinstance(token, int)
     done(state, AckItems(token))
     fire(state, SLOT)
-    assert "it is done, or a dead letter" in words(entries(state, "mails")[SLOT].reason)
+    assert "it was processed or became a dead letter" in words(entries(state, "mails")[SLOT].reason)
 
 
 def test_waiting_runs_move_when_the_job_changes_its_queue_or_mode() -> None:

@@ -65,8 +65,8 @@ def test_invalid_params_are_refused_without_a_run() -> None:
         (GIVEN, COMMAND, ""),
         ((("x", "two\nlines"),), COMMAND, ""),
         ((("x", "two\nlines"),), CALL, "params.x: must have only printable characters"),
-        ((("1x", "y"),), COMMAND, "params: '1x' is not a name"),
-        ((("x-y", "y"),), COMMAND, "params: 'x-y' is not a name"),
+        ((("1x", "y"),), COMMAND, "params: '1x' is not a valid name"),
+        ((("x-y", "y"),), COMMAND, "params: 'x-y' is not a valid name"),
         ((("x" * 129, "y"),), COMMAND, "params: 'xxx"),
         (
             (("day", "1"), ("Day", "2")),

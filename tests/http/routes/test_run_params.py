@@ -21,5 +21,5 @@ async def test_the_error_names_an_invalid_param(site: Site) -> None:
     assert listed.json["errors"][0] == {"path": "params", "message": 'must be an object, like {"day": "mon"}'}
     named = await site.ask("POST", "/v1/jobs/hello:run", {"params": {"a b": "x"}})
     assert (named.status, named.json["code"]) == (422, "invalid")
-    assert "not a name of letters" in named.text
+    assert "not a valid name" in named.text
     assert not site.node.state.runs

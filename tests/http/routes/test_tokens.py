@@ -114,7 +114,7 @@ async def test_the_first_token_needs_scope_admin(site: Site) -> None:
     token = fresh_token()
     answer = await create(site, by=token, digest=digest_of(token).hex(), scopes=["run"])
     assert (answer.status, answer.json["code"]) == (422, "invalid")
-    assert "the first token must have admin" in answer.json["detail"]
+    assert "the first token must have the scope admin" in answer.json["detail"]
 
 
 async def test_a_retry_cannot_return_a_token_again(site: Site) -> None:

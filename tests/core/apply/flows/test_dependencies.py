@@ -249,7 +249,7 @@ def test_an_upstream_job_cannot_be_deleted_alone() -> None:
     rest = (definition("b", trigger=ManualTrigger(), after=("default/a",), owner="file"),)
     verdict = apply(state, ApplyJobs(rest, prune_owner="file"), NOW)
     assert isinstance(verdict, Refused)
-    assert words(verdict.detail) == "after: there is no job default/a, but default/b runs after it"
+    assert words(verdict.detail) == "after: job default/b is set to run after job default/a, which does not exist"
     done(state, ApplyJobs((), prune_owner="file"))
     assert (state.jobs, state.followers) == ({}, {})
     state = chain(("a", ()), ("b", ("a",)))

@@ -538,7 +538,7 @@ def test_a_shard_says_why_it_runs_on_its_node() -> None:
         words(shard_reason(definition(**changes), second)) for changes in ({"order": ("a", "b", "c")}, {"count": 4}, {})
     ] == [
         "number 2 of 3 among the nodes that run the job one after another (`order`)",
-        "one of the least loaded nodes, of which the run uses 3 (count = 4)",
+        "one of the least loaded nodes; the run uses 3 nodes (count = 4)",
         "one shard on each eligible node, 3 in all",
     ]
 

@@ -114,7 +114,7 @@ def test_the_node_with_the_fewest_attempts_of_the_job_gets_the_next_item() -> No
     assert [node_of(state, run) for run in taken] == ["c", "b", "a", "c"]
     item = state.deliveries[taken[3].delivery].items[0]
     assert words(attempt_of(taken[3]).why) == (
-        f"item {item} of queue default/q was next; the node ran 1 attempt of the job (concurrency.per_node = 2)"
+        f"item {item} of queue default/q was next; the node was running 1 attempt of the job (concurrency.per_node = 2)"
     )
 
 

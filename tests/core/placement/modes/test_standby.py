@@ -92,7 +92,7 @@ def test_the_job_returns_to_the_first_node_only_after_a_healthy_period() -> None
         "b",
         "stands in for a, which has been healthy for 59 s of the required 60 s",
     )
-    assert next_run(state, NOW + 61 * SECOND) == ("a", "took the job back from b after 60 healthy seconds")
+    assert next_run(state, NOW + 61 * SECOND) == ("a", "took the job back from b after being healthy for 60 seconds")
     assert next_node(state, NOW + 62 * SECOND) == "a"
 
 
