@@ -1,4 +1,4 @@
-"""Rejects writes from web pages of other sites, and all requests that such a page may have sent by DNS rebinding."""
+"""Protects a node from web pages of other sites: rejects their writes, and blocks DNS rebinding attacks."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ HOSTS_REMEMBERED: Final = 64
 async def reject_cross_origin(
     request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
 ) -> web.StreamResponse:
-    """Reject writes from other origins. They are recognized by the browser's Origin and Sec-Fetch-Site headers.
+    """Reject a write if the browser's Origin or Sec-Fetch-Site header shows that it comes from another origin.
 
     This also stops DNS rebinding, through `check_host`. In that attack, the host name of a web page suddenly resolves
     to the address of a node. The page could then use the node through a visitor's browser.

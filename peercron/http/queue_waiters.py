@@ -1,7 +1,9 @@
 """Long polling of queues: a receiver waits until the node's state has an item, and then proposes `ReceiveItems`.
 
 A waiting receiver costs no log entries. It proposes a command when this node's state shows an item that no earlier
-receiver is about to take. At the end of its wait, it also tries to get an item that another receiver is about to take.
+receiver is about to take. When its wait times out, it makes a last try, even if all items are reserved for other
+receivers, because their commands can still fail.
+
 Each new item wakes at most one receiver per node, however many are waiting.
 """
 
@@ -110,7 +112,7 @@ class QueueWaiters:
             self._receivers.remove(receiver)
 
     def _ready(self) -> int:
-        """Count the items that can be received, and the next delayed one if its time has come."""
+        """Return the number of ready items, plus one if the delay of the next delayed item is over."""
         index = queue_index(self._node.state, self._key)
         return index.ready + (index.next_ms is not None and index.next_ms <= self._clock.wall_ms())
 
@@ -198,7 +200,7 @@ async def receive_items(request: web.Request, command: ReceiveItems, wait_s: flo
     deadline_s, was_woken, was_lost = clock.monotonic() + wait_s, False, False
     waiters = request.app[QUEUE_WAITERS].acquire(key)
     try:
-        # First look for items that an earlier try of this request has received.
+        # If the client is retrying this request, an earlier try may have received items already. Return those.
         while await was_committed_before(request):
             waiters.reserve(command.most)
             if token := (await _receive(request, command, waiters)).token:

@@ -24,7 +24,7 @@ WAIT_MS_MAX = 600_000
 COALESCE_S = 0.05
 #: How many resources `LastChanges` remembers.
 RESOURCES_MAX = 4_096
-#: How long a long computation may keep the event loop busy before it lets other tasks run.
+#: A computation lets other tasks run after it has kept the event loop busy for this time.
 TIME_SLICE_S = 0.005
 
 #: Builds the JSON of a response from the current state. May be a coroutine function, for responses that take long to
@@ -85,7 +85,10 @@ def content_etag(body: bytes) -> str:
 
 
 def cacheable_response(request: web.Request, body: bytes, etag: str, content_type: str) -> web.Response:
-    """Return content that only changes with the version of the node, or 304 if the client has it already."""
+    """Return `body` with its ETag, or status 304 if the client has this content already.
+
+    Use this for content that changes only with the node's version, such as the files of the dashboard.
+    """
     headers = {"ETag": etag, "Cache-Control": "no-cache"}
     known = [tag.strip() for tag in request.headers.get("If-None-Match", "").split(",")]
     if etag in known or "*" in known:
@@ -122,10 +125,10 @@ def encoded(rows: Iterable[Any]) -> Iterator[msgspec.Raw]:
 async def blocking_response(
     request: web.Request, view: View, *, headers: Callable[[], dict[str, str]] = dict
 ) -> web.Response:
-    """Return the view as JSON. With ?index=N, first wait until its content changes after index N, or ?wait is over.
+    """Return the view as JSON. With ?index=N, first wait until the view's content has changed after index N.
 
-    N is the Peercron-Index of an earlier response. Changes of other resources do not end the wait, because the content
-    of the response is compared, not the index of the state.
+    N is the Peercron-Index of an earlier response. The query parameter `wait` limits the waiting time. Changes of other
+    resources do not end the wait, because the content of the response is compared, not the index of the state.
     """
     node, clock, changes = node_of(request), request.app[CLOCK], request.app[LAST_CHANGES]
     await fresh_state(request)

@@ -42,7 +42,7 @@ _JOB: Final[Mapping[str, Schema]] = {
     ),
     "namespace": _NAME,
     "description": _described("for people", {"type": "string", "maxLength": limits.DESCRIPTION_LENGTH_MAX}),
-    "tags": _described("for people, and to select jobs", {"type": "array", "maxItems": limits.TAGS_MAX}),
+    "tags": _described("labels for people and for selecting jobs", {"type": "array", "maxItems": limits.TAGS_MAX}),
     "schedule": _described("cron expression with five fields, or six with seconds first", {"type": "string"}),
     "every": _described("time between slots, counted from `anchor` or from 1970-01-01 00:00 in `timezone`", _DURATION),
     "at": _described("run once, at this instant", _AT),
@@ -50,7 +50,10 @@ _JOB: Final[Mapping[str, Schema]] = {
     "when": _described("run each time this condition becomes true", {"type": "string"}),
     "webhook": _described("run at each POST /v1/hooks/{name}"),
     "webhook_secret": _REFERENCE,
-    "on": _described("run when a port, URL or file changes, an event is sent, or an item is put into a queue"),
+    "on": _described(
+        "what starts a run: a port or URL that goes down or comes up, a file that appears or disappears, an event, or"
+        " a new item in a queue"
+    ),
     "command": _described("a program and its arguments", {"type": "array", "minItems": 1}),
     "shell": _described("command line for /bin/sh -c", {"type": "string", "pattern": r"\S"}),
     "http": _described("an HTTP call"),
@@ -78,22 +81,24 @@ _JOB: Final[Mapping[str, Schema]] = {
     "cwd": _described("an absolute path", {"type": "string", "pattern": "^/"}),
     "kill_grace": _described("time between SIGTERM and SIGKILL", _DURATION),
     "on_disconnect": _described("what to do with a live attempt if its node loses the cluster"),
-    "jitter": _described("each slot is delayed by a random but reproducible time, at most this", _DURATION),
+    "jitter": _described("maximum delay of a slot; the actual delay is random but reproducible", _DURATION),
     "checks": {"type": "array", "maxItems": limits.CHECKS_PER_JOB_MAX},
     "failback_after": _described(
         "in mode standby: how long a preferred node must be healthy before the job returns to it", _DURATION
     ),
     "after": _described("run after these jobs", {"type": "array", "maxItems": limits.AFTER_MAX}),
     "flow": _described(
-        "for the job that begins a flow: whether its flows may overlap, and when a flow is reported as late"
+        "settings of the flows that this job begins: whether they may overlap, and when they are reported as late"
     ),
     "keep": _described(
-        "limits for the job's history and outputs; `history` and `output` replace the nodes' --keep-history and"
-        " --keep-output"
+        "limits for the job's history and outputs; for this job, `history` overrides the node option --keep-history,"
+        " and `output` overrides --keep-output"
     ),
     "pool": _described("the pool that limits how many attempts run at the same time"),
     "lock": _described("lock that each attempt holds; a run waits for it", _KEY),
-    "queue": _described("run for each item of this queue; in mode queue, each slot puts an item into it", _KEY),
+    "queue": _described(
+        "run the job once for each item of this queue; in mode queue, the job's own slots are the items", _KEY
+    ),
     "where": _described(
         "run only on nodes for which this expression is true", {"type": "string", "maxLength": limits.WHERE_LENGTH_MAX}
     ),
@@ -184,7 +189,7 @@ def _bare(branch: Schema) -> Schema:
 def _always_with_status(schema: Schema) -> None:
     """Mark the expected `status` of an HTTP call as required, because the API always includes it in its responses.
 
-    A client may still leave it out of a job definition. Any 2xx status is then accepted.
+    A job definition that a client sends may still leave it out. The job's HTTP call then accepts any 2xx status.
     """
     schema["required"] = ["status"]
 

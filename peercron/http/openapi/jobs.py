@@ -166,8 +166,8 @@ class Explanation(JsonObject):
     """Why a job runs or does not run.
 
     why: sentences for people, the most important first
-    heard: while this job waits for the jobs in its `after`, the outcomes of those that have already ended; if the job
-        is a step of a flow, see `why` instead
+    heard: the outcomes that this job has received so far from the jobs in its `after`, while it waits for the rest; for
+        a job that is a step of a flow, this information is in `why` instead
     """
 
     job: Key
@@ -200,7 +200,7 @@ class BackfillBody(JsonObject):
 
     dry_run: only list the slots
     force: also run slots that have succeeded
-    at_once: how many flows of these slots may run at the same time; no effect if the runs of the job begin no flows
+    at_once: if each run of the job begins a flow, how many of these flows may run at the same time; otherwise ignored
     """
 
     from_: InputInstant = msgspec.field(name="from")

@@ -31,8 +31,8 @@ class Holder(JsonObject):
 
     shared: true for a reader of a read/write lock
     ttl_ms: lifetime without a renewal; null: the lock ends with its client session or run
-    client: a client session; when it ends, the lock ends too
-    run: a run; when its attempt ends, the lock ends too
+    client: id of the holder's client session; the lock ends when this session ends
+    run: id of the run that holds the lock; the lock ends when the run's attempt ends
     """
 
     token: Number
@@ -53,7 +53,7 @@ class LostHolder(Holder, kw_only=True):
 class Waiter(JsonObject):
     """A request or a run that waits for a lock.
 
-    node: the node that received the request; empty: a run waits for the lock of its job
+    node: the node that received the request; empty if the waiter is a run whose job needs this lock
     """
 
     since: Instant
@@ -110,8 +110,8 @@ class AcquireBody(JsonObject):
     shared: acquire a read/write lock for reading
     delay: how long the lock stays taken after its holder was lost
     request: an id for this request; a retry with the same id gets the same grant, or keeps its place in the queue
-    client: a client session; when it ends, the lock ends too
-    run: a run; when its attempt ends, the lock ends too
+    client: id of a client session; the lock ends when this session ends
+    run: id of a run; the lock ends when the run's attempt ends
     attempt: fencing token of the run's attempt; required if `run` is given
     """
 

@@ -29,12 +29,15 @@ def choice(description: str, *of: str, default: str) -> Schema:
 
 
 def flag(description: str) -> Schema:
-    """Return the schema of a flag. It is off by default; ?name without a value sets it."""
+    """Return the schema of a flag. It is off by default. A flag without a value, such as ?prune, is on."""
     return text(description, enum=["1", "0", "true", "false", ""], default="0")
 
 
 #: Name of a job in a path.
-OF_JOB: Final = text("name of a job in namespace default, or namespace%2Fname", pattern=f"^({NAME}/)?{JOB_NAME}$")
+OF_JOB: Final = text(
+    "a job as namespace/name, with the slash sent as %2F; in the namespace `default`, the name alone is enough",
+    pattern=f"^({NAME}/)?{JOB_NAME}$",
+)
 INSTANT: Final = text("an RFC 3339 instant, or milliseconds since 1970", pattern=f"^([0-9]{{1,15}}|{AN_INSTANT})$")
 
 PATH: Final[Mapping[str, Schema]] = MappingProxyType(
@@ -94,12 +97,13 @@ HEADERS: Final[Mapping[str, Schema]] = MappingProxyType(
         "If-None-Match": text("*: write only if the object does not exist yet", enum=["*", ""]),
         "Known-ETag": text("an ETag: the response is 304 if the content has not changed", name="If-None-Match"),
         "Last-Event-ID": text(
-            "continue after the event with this id; any node can do this", pattern=r"^([0-9]{1,18}(\.[0-9]{1,9})?)?$"
+            "continue after the event with this id; ids are the same on all nodes",
+            pattern=r"^([0-9]{1,18}(\.[0-9]{1,9})?)?$",
         ),
         "Last-Change": text("continue after the change with this id", name="Last-Event-ID", pattern="^([0-9]{1,18})?$"),
         "X-Hub-Signature-256": text(
-            "sha256= and the hexadecimal HMAC of the body, as GitHub and Gitea send it; a job with a webhook_secret "
-            "needs this header or another one that proves the sender, such as X-Gitlab-Token",
+            "the hexadecimal HMAC of the body with the prefix `sha256=`, as GitHub and Gitea send it; a job with a "
+            "webhook_secret needs this header or another one that proves the sender, such as X-Gitlab-Token",
             pattern="^sha256=[0-9a-f]{64}$",
         ),
         "X-Gitlab-Token": text("the webhook_secret itself, as GitLab sends it"),

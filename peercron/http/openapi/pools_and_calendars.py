@@ -15,7 +15,11 @@ _Size = Annotated[int, Meta(ge=0, le=POOL_SIZE_MAX, description="0: nothing runs
 _Day = Annotated[str, Meta(pattern=rf"^({DATE}(\.\.{DATE})?|{MONTH_DAY}|{'|'.join(WEEKDAYS)})$")]
 _Days = Annotated[
     list[_Day],
-    Meta(min_length=1, max_length=CALENDAR_RULES_MAX, description="2026-12-25, 2026-12-24..2027-01-01, 12-25 or sat"),
+    Meta(
+        min_length=1,
+        max_length=CALENDAR_RULES_MAX,
+        description="days such as 2026-12-25, 2026-12-24..2027-01-01 (a range), 12-25 (every year) or sat (every week)",
+    ),
 ]
 
 

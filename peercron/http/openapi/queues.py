@@ -204,7 +204,10 @@ class NackBody(AckBody, kw_only=True):
 
 
 class ExtendBody(AckBody, kw_only=True):
-    """The token of a delivery, and its new visibility timeout, which starts now. 0s keeps the previous duration."""
+    """The token of a delivery, and its new visibility timeout, which starts now.
+
+    visibility: duration of the timeout; 0s restarts the timeout with its previous duration
+    """
 
     visibility: DurationOrSeconds | None = "0s"
 
@@ -222,8 +225,9 @@ class NackItemsBody(NackBody, kw_only=True):
 
 
 class ExtendItemsBody(ExtendBody, kw_only=True):
-    """The token of a delivery, and its new visibility timeout, which starts now. 0s keeps the previous duration.
+    """The token of a delivery, and its new visibility timeout, which starts now.
 
+    visibility: duration of the timeout; 0s restarts the timeout with its previous duration
     items: ignored; the timeout applies to the whole delivery
     """
 

@@ -85,8 +85,8 @@ class RunView(JsonObject):
     """A run: the work for one slot of a job.
 
     id: job-uid/slot; if no schedule started the run, a name like m17 replaces the slot in the id
-    slot: milliseconds since 1970; if no schedule started the run: time of the request or event, or the slot of the
-        earlier run that this run repeats or follows
+    slot: planned start, in milliseconds since 1970; a run that a request or an event started has the time of that
+        request or event; a run that repeats or follows an earlier run has the slot of that run
     manual: true if somebody asked for this run; false if a schedule, an event or an earlier run started it
     params: values that this run was given
     reason: why the run is waiting, or the reason for its outcome
@@ -95,7 +95,7 @@ class RunView(JsonObject):
     not_before: the next attempt does not start before this instant
     mode: how the nodes share the run; null: the job was deleted
     output_tail: the end of the last attempt's output
-    queue: the queue in which the run's item is, or from which it was received
+    queue: the queue of the item that this run processes or waits for
     parent: the run that this is a shard of
     shards: one for each node that shares the run
     asked: in mode contend: nodes that have not answered yet whether they can take the run
@@ -191,7 +191,7 @@ class OutputKept(JsonObject):
 #: the client has repeated an old request.
 ASKED: Final = (RunView, RunId)
 _RUN = "/v1/runs/{id}"
-#: Status of the error if the node cannot read its history, which has the old runs.
+#: Old runs are looked up in the node's history. This is the HTTP status if the history cannot be read.
 _UNREADABLE: Final = frozenset({409})
 OPERATIONS: Final = {
     "GET /v1/runs": Operation(

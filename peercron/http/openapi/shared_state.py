@@ -50,7 +50,7 @@ class KeyEntry(JsonObject):
 class KeyList(JsonObject):
     """Keys in order of name.
 
-    index: `changes` has all changes up to this log index; to get the next changes, send this number as `index`
+    index: the log index up to which the list `changes` is complete; send it as ?index= to get the later changes
     next: to get the next page, send this text as `after`; left out on the last page
     """
 
@@ -121,7 +121,7 @@ OPERATIONS: Final = {
             "after": text("only keys after this one, in order of name"),
             "limit": integer("maximum number of keys", high=10_000, default=1_000),
             "values": flag("add the values"),
-            "watch": text("1: stream the changes; can be combined with from and prefix", enum=["1", "0"], default="0"),
+            "watch": text("if 1, stream the changes; `from` and `prefix` select them", enum=["1", "0"], default="0"),
             "from": integer("with watch: stream the changes after this index; default: from now on"),
             "index": integer("wait for changes after this index, and return them"),
         },

@@ -56,7 +56,7 @@ _MODULES: Final[Mapping[str, ModuleType]] = {
     "tokens": tokens,
     "dashboard": dashboard,
 }
-#: Method and path of a route, such as "GET /v1/jobs/{name}" -> its description.
+#: The descriptions of all routes. A key is a method and a path, such as "GET /v1/jobs/{name}".
 OPERATIONS: Final[Mapping[str, Operation]] = {
     key: operation for module in _MODULES.values() for key, operation in module.OPERATIONS.items()
 }

@@ -31,8 +31,8 @@ async def backfill(request: web.Request) -> web.Response:
     Slots with a live run are left out. Slots that have succeeded are left out too, unless `force` is set. `dry_run`
     only lists the slots.
 
-    If the job's runs begin flows, at most `at_once` of these flows run at the same time. Otherwise the job's `overlap`
-    decides whether the slots run one after the other.
+    If the job's runs begin flows, at most `at_once` of these flows run at the same time. If they begin no flows,
+    the job's `overlap` decides whether the slots run one after the other.
     """
     fields = await read_fields(request, "from", "to", "dry_run", "force", "at_once")
     force, dry_run = fields.flag("force"), fields.flag("dry_run")

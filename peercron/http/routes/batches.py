@@ -23,7 +23,7 @@ OPERATIONS_MAX: Final = 1_000
 OwnHeader = Literal["Content-Type", "Idempotency-Key", "Idempotency-Since", "If-Match", "If-None-Match"]
 
 
-#: Field of an operation -> the error message if its value is invalid.
+#: Maps a field of an operation to the error message for an invalid value of that field.
 _FORMS: Final = {
     "method": "must be PUT, POST or DELETE",
     "path": "must be the path of a route, percent-encoded, like /v1/state/default/my%20key",

@@ -46,7 +46,7 @@ async def open_client(request: web.Request) -> web.Response:
     fields.check()
     is_repeated = await was_committed_before(request)
     done = await commit(request, OpenClient(label, ttl_ms))
-    if is_repeated:  # the session began at the first try, so its lifetime must start again
+    if is_repeated:  # an earlier try of this request opened the session; renew it so that its lifetime starts now
         ttl_ms = await node_of(request).renew(int(done.value or 0), TIMEOUT_S)
     return json_response({"client": done.value, "expires_in": ttl_ms / 1_000}, status=201)
 
@@ -54,8 +54,8 @@ async def open_client(request: web.Request) -> web.Response:
 async def renew_client(request: web.Request) -> web.Response:
     """Renew a client session. Its lifetime starts again at the moment when the client sent the request.
 
-    `leases` has the fencing tokens of the leases that end with the session. It includes the leases that were granted up
-    to the Peercron-Index of the response. Fails with `stale_token` if the session has ended.
+    `leases` has the fencing tokens of the leases that end with the session. The list shows the state at the log
+    index in the response's Peercron-Index header. Fails with `stale_token` if the session has ended.
     """
     await read_fields(request)
     client, node = int(request.match_info["id"]), node_of(request)

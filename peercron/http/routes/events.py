@@ -29,11 +29,13 @@ _ID = re.compile(r"(\d{1,18})(?:\.(\d{1,9}))?")
 
 
 async def events(request: web.Request) -> web.StreamResponse:
-    """Stream what happens in the cluster, as server-sent events: {"id", "at", "kind", "what", "name"} and details.
+    """Stream what happens in the cluster, as server-sent events.
+
+    Each event has the keys `id`, `at`, `kind`, `what` and `name`. Some kinds of events have further keys.
 
     The stream starts now. With Last-Event-ID (or ?from=ID), it continues after that event, at any node.
     ?kind=run,job and ?name= select events. With ?last=N, the stream starts with the last N of the selected events.
-    ?follow=0 returns only events that exist already, from the oldest one on, unless the request names another start.
+    With ?follow=0, the stream ends after the events that exist already, and by default it starts at the oldest one.
 
     ?kind=audit returns the audit log, which says who changed what. This kind cannot be combined with others.
 
@@ -125,7 +127,8 @@ class _EventSource:
 def event_view(event: Event) -> dict[str, Any]:
     """Return the JSON of an event.
 
-    `at` is null if the event came before the cluster's first command, because commands set the time of the state.
+    `at` is null if the event came before the cluster's first command. The state takes its time from the timestamps of
+    commands, so it has no time until then.
     """
     view = {"id": f"{event.index}.{event.n}", "at": json_rows.instant(event.at_ms or None)}
     facts = dict(event.facts)

@@ -28,7 +28,8 @@ from peercron.past_instant_parser import past_instant
 #: Latest year that a request may name. Python's dates end in 9999, and one spare year is needed: the next slot, or the
 #: same instant in another time zone, can fall into the following year.
 YEAR_MAX: Final = 9_998
-#: How many slots of one minute are listed, besides the live runs. The explanation says if there are more.
+#: An explanation covers the minute that begins at the requested instant. It lists the live runs of that minute and at
+#: most this many ended slots, and says so if there are more.
 SLOTS_MAX: Final = 20
 #: How many incidents around a slot are examined.
 INCIDENTS_MAX: Final = 50

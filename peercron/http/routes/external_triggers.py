@@ -61,8 +61,8 @@ class HookCall(NamedTuple):
 
 
 async def call_hook(request: web.Request) -> web.Response:
-    """Run a job by its webhook. The run gets the JSON or the form of the call as its payload, and the fields as params.
-    Fields that exceed the limits of params are only in the payload.
+    """Run a job by its webhook. The request's body, JSON or an HTML form, becomes the run's payload. The fields of the
+    body become its params. Fields that exceed the limits of params are only in the payload.
 
     If the job has a `webhook_secret`, the request needs a valid signature and no token. Otherwise it needs a token with
     scope run, if the cluster has tokens. The overlap policy applies: the run may be skipped, with a reason. GitHub's
@@ -154,8 +154,8 @@ async def _upload(request: web.Request, payload: bytes) -> tuple[int, bytes]:
 
     The id is 0 if no upload is needed: the payload has only one part, or an earlier try of this request was committed.
 
-    An upload expires after a minute, so a retry must send all parts again. Therefore the parts are committed without
-    the request's Idempotency-Key.
+    An upload expires after a minute, so a retry must commit all parts again. The parts do not use the request's
+    Idempotency-Key, because the cluster would then skip them in a retry as duplicates.
     """
     if len(payload) > PAYLOAD_BYTES_MAX:
         raise Refused("too_large", f"body: must have at most {PAYLOAD_BYTES_MAX} bytes, not {len(payload)}")

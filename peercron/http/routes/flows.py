@@ -90,8 +90,9 @@ def _read_states(request: web.Request) -> frozenset[str]:
 
 
 def _uids_of(state: ClusterState, key: str) -> list[str]:
-    """Return the jobs that can begin a flow in which this job takes part: the job itself, and all jobs that must
-    run before it.
+    """Return the uids of the job `key` and of all jobs that must run before it.
+
+    Every flow that includes this job begins with one of these jobs.
     """
     found, left = dict[str, None](), [key] if key in state.job_uids else []
     while left:
@@ -166,7 +167,10 @@ async def cancel_flow(request: web.Request) -> web.Response:
 
 
 def _response_after(request: web.Request, flow_id: str) -> web.Response:
-    """Respond with the changed flow. If the change ended the flow of a deleted job, the response has only the id."""
+    """Respond with the changed flow, or only with its id if the state no longer has the flow.
+
+    The state drops a flow as soon as it ends if its job was deleted.
+    """
     state = node_of(request).state
     known = find_flow(state, flow_id)
     return json_response({"id": flow_id} if known is None else flow_view(state, known), status=202)

@@ -48,7 +48,7 @@ INCIDENTS_MAX: Final = 1_000
 
 
 async def list_history(request: web.Request) -> web.Response:
-    """List the runs that have not ended, and then the runs that ended after ?since=, the newest first.
+    """List the runs that have not ended, and then the runs that ended after `since`, the newest first.
 
     ?state= selects one or more states, separated by commas. ?job= selects one job, and ?node= one node. `missing` lists
     the periods for which the response may lack runs. If more than `limit` runs have ended, the response has `next`.
@@ -104,10 +104,11 @@ def _place_text(place: Place | None) -> str:
 
 
 async def report(request: web.Request) -> web.Response:
-    """Report what has happened since an instant: counts and troubles, with commands that help.
+    """Report what has happened since an instant: the number of runs with each outcome, and what went wrong.
 
     `troubles` has failed and missed slots, runs that wait for a node, long runs, lost nodes, and other open problems.
-    `wrong` is true if one of these troubles needs attention. Slots that were rerun successfully are left out.
+    It leaves out slots that were rerun successfully. A trouble may name a command that helps. `wrong` is true if one of
+    the troubles needs attention.
     """
     await fresh_state(request)
     return json_response(await report_since(node_of(request), query_since_ms(request), now_ms(request)))

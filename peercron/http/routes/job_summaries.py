@@ -38,8 +38,8 @@ WHEN: Final = frozenset({"schedule", "every", "at", "timezone", "when", "on", "w
 async def job_summaries(request: web.Request) -> web.Response:
     """List a summary of each job: when it runs, how its last slots ended, and its next slot.
 
-    ?names=default/a,ops/b returns only these jobs, for a client that knows the others already. Unknown names are left
-    out. ?limit= returns only the first jobs. A web page can show these while it loads all jobs.
+    ?names=default/a,ops/b returns only these jobs, so that a client can refresh a part of its list. Unknown names are
+    left out. ?limit=N returns only the first N jobs, so that a web page has something to show while it loads the rest.
     """
     limit = query_integer(request, "limit", JOBS_MAX, low=1, high=JOBS_MAX)
     state, names = await fresh_state(request), request.query.get("names")

@@ -56,10 +56,10 @@ from peercron.http.response import (
 )
 from peercron.jobspec import JobSpec, read_job, read_params, render_job
 
-#: Path of one job. Names contain no colon, because it separates the name from an action like `:run`.
+#: Path of one job. A name cannot contain a colon, because a colon begins an action such as `:run`.
 JOB = "/v1/jobs/{name:[^/:]+}"
 NEXT_SLOTS_MAX = 100
-#: Stands for a pause without a duration, which lasts until the job is resumed.
+#: Default duration of a pause. It means that the pause lasts until somebody resumes the job.
 _NO_END = -1
 #: Lowest feature level at which the state records who paused a job.
 PAUSED_BY_LEVEL = 3
@@ -357,8 +357,9 @@ async def job_ledger(request: web.Request) -> web.Response:
 
 
 async def list_slices(request: web.Request) -> web.Response:
-    """Show this node's slots in mode slice: the next one, those that run now, and outcomes that are not reported yet.
+    """Show this node's slots of jobs in mode slice.
 
+    The response has each job's next slot, the slots that run now, and outcomes that the node has not reported yet.
     Only jobs with `on_absent` = skip are listed, because the nodes run them without a leader. ?job= selects one.
     """
     slices, job_name = node_of(request).slices(), request.query.get("job")

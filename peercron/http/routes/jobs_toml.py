@@ -48,8 +48,8 @@ async def plan(request: web.Request) -> web.Response:
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, prune = await _read_document(request)
     state, command = await fresh_state(request), _apply_command(document, prune)
-    # `_read_document` has checked the definitions by the rules of this release. A cluster with a lower feature level
-    # has other rules, so the definitions are checked again.
+    # `_read_document` has checked the definitions by the rules of this release. If the cluster runs at an older feature
+    # level, other rules apply, so `refusal_of_file` must check the definitions again.
     refused = refusal_of_file(state, command, checked=state.level >= SINCE[StageJobs])
     if detail := refused.detail if refused is not None else objection(state, command):
         raise Refused(refused.code.value if refused is not None else "unsupported", words(detail))

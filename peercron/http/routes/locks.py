@@ -115,9 +115,11 @@ async def acquire(request: web.Request) -> web.Response:
     SENT. Measure this time with a monotonic clock and stop working when it is over. You then stop before another client
     can hold the lock. If `expires_in` is null, the lock ends with its client session or its run.
 
-    A client can send its request again with the same `request` (or Idempotency-Key), to any node. It then gets the same
-    grant, or keeps its place in the queue. With `run` and `attempt`, the lock ends with that attempt. This needs the
-    attempt's PEERCRON_TOKEN.
+    A client can retry at any node if it sends the same id in the field `request` (or the same Idempotency-Key). It then
+    gets the same grant, or keeps its place in the queue.
+
+    If `run` and `attempt` are given, the lock ends with that attempt. The client must then send the attempt's
+    PEERCRON_TOKEN.
 
     Errors: locked (not free within `wait`), deadlock, conflict (the lock is in use as another kind), limit,
     stale_session (the place in the queue was lost; try again). After unknown_outcome the lock may be held: send the
@@ -195,8 +197,8 @@ async def release(request: web.Request) -> web.Response:
 def is_accepted(node: NodePort, command: ReleaseLock) -> bool:
     """Return whether this release is sure to succeed, unless the leader changes.
 
-    If so, the client need not wait for the commit, because its next commands will be applied after the release. Only
-    the leader can know this, because its log sets the order of commands.
+    If so, the client need not wait for the commit, because its next commands will be applied after the release. The
+    result is always False on a follower, because only the leader decides the order of commands.
     """
     grant = node.state.lock_grants.get(f"{command.namespace}/{command.name}", {}).get(command.token)
     return grant is not None and not grant.free_ms and node.leader() == node.name

@@ -56,8 +56,8 @@ async def search_logs(request: web.Request) -> web.Response:
         else:
             lines += answer["lines"]
             more = more or answer["more"]
-    # The state forgets which node ran an old attempt, so both its original output and the copies are searched. A line
-    # may therefore be found twice: keep the one from the original.
+    # If the state no longer records which node ran an attempt, other nodes search their copies of its output too. A
+    # line may then be found in the original and in a copy. Drop the line from the copy, whose `node` is empty.
     originals = {(line["run"], line["line"]) for line in lines if line["node"]}
     lines = [line for line in lines if line["node"] or (line["run"], line["line"]) not in originals]
     lines.sort(key=lambda line: line["scheduled_for"], reverse=True)
@@ -71,7 +71,10 @@ def _others(node: NodePort, state: ClusterState) -> list[Member]:
 
 
 def _search(node: NodePort, state: ClusterState, text: str, since_s: float, jobs: str, most: int) -> list[Any]:
-    """Search this node's outputs, and its copies of outputs whose node is offline or unknown."""
+    """Search the outputs of this node's attempts, and the copies that it keeps of other nodes' outputs.
+
+    A copy is searched only if the node that ran the attempt is offline or unknown.
+    """
     folder = node.settings.data_dir
 
     def is_wanted(run_id: str, _: int) -> bool:
@@ -105,7 +108,7 @@ def _member_of(state: ClusterState, run_id: str, token: int) -> str:
 
 
 def _view(state: ClusterState, match: Match, ran_on: str) -> dict[str, Any]:
-    """Return a line as JSON. `ran_on`: the node to name if the state does not know which node ran the attempt."""
+    """Return a found line as JSON. Its `node` is `ran_on` if the state does not know which node ran the attempt."""
     run, member = find_run(state, match.run_id), _member_of(state, match.run_id, match.token)
     slot = match.run_id.rpartition("/")[2].partition("#")[0]
     slot_ms = run.slot_ms if run is not None else int(slot) if slot.isdecimal() else None

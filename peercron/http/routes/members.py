@@ -164,7 +164,8 @@ def _start_command(settings: Settings, state: ClusterState, invite: Invite) -> s
     return shlex.join(words)
 
 
-#: `name` can be a member's address, so it may contain a colon. But it does not end with `:drain` or `:undrain`.
+#: Path of one member. `name` can be an address, so it may contain a colon. The pattern excludes the endings `:drain`
+#: and `:undrain`, because those paths belong to other routes.
 _MEMBER = "/v1/members/{name:[^/]+(?<!:drain)(?<!:undrain)}"
 ROUTES = (
     Route("GET", "/v1/members", list_members, Scope.READ, BLOCKING_PARAMETERS),

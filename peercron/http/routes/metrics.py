@@ -42,7 +42,7 @@ class MetricsRegistry(Collector):
     def __init__(self) -> None:
         #: (method, route, class of status) -> number of requests.
         self.requests: Counter[tuple[str, ...]] = Counter()
-        #: Reason for refusing a caller -> number of such requests.
+        #: Number of refused requests for each reason in REFUSED.
         self.refused: Counter[str] = Counter(dict.fromkeys(REFUSED.values(), 0))
         #: (method, route) -> durations.
         self.durations_s: dict[tuple[str, ...], Histogram] = {}
@@ -59,21 +59,22 @@ class MetricsRegistry(Collector):
         self.durations_s[key].observe(seconds)
 
     def collect(self) -> Iterator[Metric]:
-        """Yield the metrics that `text` has stored. prometheus_client calls this method when it encodes them."""
+        """Yield the metrics that `self.text()` has stored. prometheus_client calls this method to encode them."""
         yield from self._metrics
 
     def http_metrics(self) -> list[Metric]:
         return [
             counters(
                 "peercron_http_requests",
-                f"HTTP requests, by class of status. {DISCONNECTED}: the client disconnected before the response.",
+                f"HTTP requests, by class of status, such as 2xx. The status is `{DISCONNECTED}` if the client "
+                "disconnected before the response.",
                 ("method", "route", "status"),
                 self.requests,
             ),
             counters(
                 "peercron_http_refused_callers",
-                "Requests that were refused because of their sender. unauthenticated: without a valid access token. "
-                "forbidden: not allowed. misdirected: with a Host header that the node does not accept.",
+                "Requests that were refused because of their sender. The reason is `unauthenticated` (no valid access "
+                "token), `forbidden` (not allowed) or `misdirected` (the node does not accept the Host header).",
                 ("reason",),
                 by_one_label(self.refused),
             ),
