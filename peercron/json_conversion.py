@@ -100,10 +100,10 @@ def definition_json(keys: Mapping[str, object]) -> dict[str, Any]:
 
 
 def from_json(value: object, kind: type[T], name: str) -> T:
-    """Convert a JSON value, or the text of a param, to a type. Undoes `to_json` and `to_param`.
+    """Convert a JSON value, or the text of a param, to the type `kind`. Undoes `to_json` and `to_param`.
 
-    A text stays as it is if the type allows text. Raises TypeError if the value does not fit the type. The message
-    begins with `name`.
+    If `kind` allows `str`, a string is returned unchanged. Raises TypeError if the value does not fit `kind`. The error
+    message begins with `name`.
 
     >>> from_json("1h30m", timedelta, "wait"), from_json("[1, 2]", list[int], "pages")
     (datetime.timedelta(seconds=5400), [1, 2])

@@ -20,7 +20,7 @@ from peercron.control_characters import printable
 from peercron.recent_warnings import PROBLEMS, extra_fields
 from peercron.units import format_instant
 
-#: A message that clients can trigger again and again is logged at most once in this time.
+#: Minimum time between two log lines with the same message, if clients can trigger the message again and again.
 REPEAT_S = 60.0
 #: All loggers in _REPEATING together write at most this many messages within REPEAT_S. Further ones are dropped.
 REMEMBERED_MAX = 256

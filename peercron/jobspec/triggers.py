@@ -55,15 +55,13 @@ FILE_INTERVAL_MS: Final = 1_000
 FILE_STREAK: Final = 1
 HOUR_MS: Final = 3_600_000
 DAY_HOURS: Final = 24
-#: 1 January and 1 July 2026, in seconds since 1970. A time zone with summer time has a different UTC offset at each.
+#: 1 January and 1 July 2026, in seconds since 1970. In a zone with summer time, their UTC offsets differ.
 _WINTER_AND_SUMMER: Final = (1_767_225_600, 1_782_864_000)
 #: The keys of `on` that say what the job waits for.
 _EVENT_SOURCES: Final = ("tcp", "http", "file", "event", "queue")
-#: For a job that waits for a file: value of `on.event` -> whether the job starts when the file exists (True) or when it
-#: does not (False).
+#: The values of `on.event` for a file. True: the job starts when the file exists. False: when it is missing.
 _FILE_EVENTS: Final = {"appears": True, "disappears": False}
-#: For a job that waits for a TCP port or a URL: value of `on.becomes` -> whether the job starts when the probe succeeds
-#: (True) or when it fails (False).
+#: The values of `on.becomes` for a TCP port or URL. True: the job starts when the probe succeeds. False: when it fails.
 _PROBE_RESULTS: Final = {"good": True, "bad": False}
 
 
@@ -146,10 +144,10 @@ def _read_time(key: str, table: JobTable, add_problem: AddProblem) -> Trigger:
 
 
 def _expression_for_calendar(every_ms: int, table: JobTable) -> str:
-    """Return a cron expression for an interval, if the job has a calendar and a time zone other than UTC.
+    """Return the interval as a cron expression if the job's calendar needs a time zone other than UTC.
 
-    Such a job needs a cron trigger, because other triggers have no time zone and would use the calendar's days in UTC.
-    Returns "" for any other job, or if cron cannot express the interval.
+    Only a cron trigger has a time zone. With any other trigger, the days of the calendar would begin at midnight UTC.
+    Returns "" if the job has no calendar, if its time zone is UTC or unknown, or if cron cannot express the interval.
     """
     has_calendar = table.calendar.include or table.calendar.exclude
     is_utc = table.timezone in (None, "", "UTC") or zone_named(table.timezone) is None

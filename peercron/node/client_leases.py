@@ -93,10 +93,10 @@ class Leases:
             self._timer = None
 
     async def _confirm(self, _: str, body: Any) -> tuple[int, ...]:
-        """Answer the request "renew": return how many ms each lease lasts from the arrival of the request.
+        """Answer the request "renew": return the new lifetime of each lease, in ms.
 
-        The result is 0 for a lease that can no longer be renewed. Raises NoLeader if this node cannot prove that it
-        leads.
+        A lifetime begins when the request arrives. It is 0 for a lease that can no longer be renewed. Raises NoLeader
+        if this node cannot prove that it leads.
         """
         countdown, now_s = self._countdown, self._clock.monotonic()
         if countdown is None:
@@ -183,7 +183,10 @@ class _Batch:
 
 
 class _Countdown:
-    """Knows when each lease ends, and which ones are doomed (see `Leases`). Each new leader starts a new countdown."""
+    """Tracks when each lease expires. Each new leader starts a new countdown.
+
+    A lease that has expired is called doomed: this leader never renews it again (see `Leases`).
+    """
 
     def __init__(self, machine: StateMachine, now_s: float) -> None:
         self._state = machine.state

@@ -1,7 +1,7 @@
 """The status of all members as this node sees it: `peercron status`, GET /v1/status, and the notes for operators.
 
 The leader knows the state of every member. It sends this knowledge to the other nodes every two seconds, and at once
-when a member connects or disconnects, so that every node can answer.
+when a member connects or disconnects, so that every node can answer a request for the status.
 """
 
 from __future__ import annotations

@@ -69,8 +69,8 @@ def first_token(
         ConfigError: the file cannot be written, or contains something else.
     """
     if path is None:
-        # The cluster may run without tokens from now on, and must then never get a first token. If the marker file
-        # stayed, a later start with --first-token would create one.
+        # Started without --first-token, so the cluster may now run without tokens. Such a cluster must never get a
+        # first token. Delete the marker file, or a later start with --first-token would create the token.
         data_dir.remove_note(NOTE)
         return None
     note = data_dir.read_note(NOTE)

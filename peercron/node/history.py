@@ -77,8 +77,8 @@ class History:
         self._waiting: list[Unwritten] = []
         #: How many rows were taken from the state so far, and how many of those were written or dropped.
         self._taken = self._settled = 0
-        #: Rows of runs that ended at this time or earlier may be missing in the file and in `_waiting`. None: no rows
-        #: are missing.
+        #: The time up to which rows may be missing: a run that ended by then may be neither in the file nor in
+        #: `_waiting`. None: no rows are missing.
         self._behind_to_ms = machine.state.now_ms if file is not None else None
         self._wake, self._progress = asyncio.Event(), asyncio.Event()
         self._closing = threading.Event()
@@ -195,7 +195,7 @@ class History:
                 self._progress.set()
 
     async def _write(self, file: HistoryFile) -> None:
-        """Write the pending rows. If the file lacks earlier rows, first add those from the ledger."""
+        """Write the pending rows. If the file lacks earlier rows, first copy those from the ledger in the state."""
         loop = asyncio.get_running_loop()
         await loop.run_in_executor(self._writer, _check_room, file.path.parent)
         if not file.is_open:

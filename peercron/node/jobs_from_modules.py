@@ -33,8 +33,8 @@ PAUSE_S: Final = 1.0
 _JOB: Final = re.compile(r"jobs\[(\d+)\]\.?")
 #: Codes of errors after which another try may succeed, although the errors are not `retryable`.
 _TEMPORARY: Final = frozenset({"unsupported", "unknown_outcome"})
-#: Log events about failed imports. Each import removes these events from PROBLEMS, and logs them again if the problem
-#: persists.
+#: Names of the log events that report a failed import. Each import first removes these events from PROBLEMS, the recent
+#: warnings. It logs them again if the problem persists.
 _WARNINGS: Final = frozenset({"import_failed", "import_refused", "import_skipped", "import_waits"})
 
 
@@ -66,7 +66,9 @@ class JobImports:
     async def run(self, *, renew_workers: bool = False) -> list[ModuleResult]:
         """Import all modules, and apply the jobs of those that can be imported. Problems are logged.
 
-        Without `renew_workers`, later attempts may still run older code.
+        Args:
+            renew_workers: also replace the idle worker processes. They may have imported an older version of the
+                modules, and later attempts would run that version.
         """
         found = await self._executor.scan(renew_workers=renew_workers)
         PROBLEMS.forget(_WARNINGS)
@@ -127,7 +129,7 @@ def _job_count(found: ImportedModule) -> int:
 
 
 def import_command(state: ClusterState, document: JobsDocument) -> ApplyJobs | None:
-    """Return the command that makes the owner's jobs match the document, or None if they match already."""
+    """Return the command that makes the jobs of `document.owner` match the document, or None if they match already."""
     owned = {job.key: job.definition for job in state.jobs.values() if job.definition.owner == document.owner}
     skipped = skipped_jobs(state, document)
     specs = [spec for spec in document.specs if spec.key not in skipped]

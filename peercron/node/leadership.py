@@ -59,7 +59,7 @@ class Leadership:
         self._driver, self._clock, self._proposer = driver, clock, proposer
         self._planner, self._sessions, self._leases, self._status = planner, sessions, leases, status
         self._elected = elected
-        #: The current term, if this node leads in it and has committed an entry. Otherwise None.
+        #: The current term, if this node is the leader and has committed an entry in this term. Otherwise None.
         self._term: int | None = None
         self._wait_s = 2 * timers.election_max_ms / 1000
         #: When a check last found a leader, in monotonic seconds. Initially the time at which this node started.
@@ -72,7 +72,7 @@ class Leadership:
         self._reached: dict[str, bool] = {}
         #: Member id of the current leader. None: this node knows no leader.
         self.leader: str | None = None
-        #: How often the leader changed or was lost.
+        #: How many times the leader has changed or was lost.
         self.changes = 0
 
     def before_turn(self) -> None:
@@ -153,7 +153,10 @@ class Leadership:
             await self._until(lambda: self.leader != self._driver.replica.me, HANDOVER_S)
 
     async def wait_for_leader(self, timeout_s: float) -> None:
-        """Wait until there is a leader, but not longer than an election takes, so that clients can try another node.
+        """Wait until there is a leader, for at most `timeout_s`.
+
+        The wait is also limited to two election timeouts, so that a client gets the error soon and can try another
+        node.
 
         Raises:
             NoLeader: this node knows no leader.

@@ -28,8 +28,8 @@ log = logging.getLogger(__name__)
 OPEN_TIMEOUT_S: Final = 2.0
 OPEN_PAUSE_S: Final = 0.05
 EXPIRE_TIMEOUT_S: Final = 2.0
-#: If the last confirmed renewal is older than this many renewal intervals, the node renews its session more often.
-#: Otherwise its lease could end while the leader is busy with many due jobs and confirms slowly.
+#: When the last confirmed renewal is older than this many renewal intervals, the node renews at the heartbeat interval.
+#: A leader with many due jobs confirms slowly, so at the normal interval the node's lease could run out.
 LATE_AFTER: Final = 1.5
 #: How often the leader checks for expired sessions within one renewal interval.
 CHECKS_PER_RENEWAL: Final = 3
@@ -70,7 +70,7 @@ class NodeSessions:
         proposals: submits commands to the cluster's log.
         timers: lease and renewal times.
         clock: monotonic and wall time.
-        was_moved: True: attempts of this node's previous session may be alive on another machine, see
+        was_moved: whether attempts of this node's previous session may be alive on another machine. See
             `DataDir.was_moved`.
     """
 
@@ -149,7 +149,7 @@ class NodeSessions:
         """Renew this node's session if the leader is new. While this node leads, expire the sessions of silent nodes.
 
         A new leader gets a renewal at once, because this node's lease may have run out while there was no leader.
-        Without a lease, the node starts only runs in mode slice.
+        Until the node has a lease again, it cannot start runs, except in mode slice.
 
         Called after each turn of the consensus loop. Heartbeats cause turns often enough that the expiry needs no timer
         of its own.
@@ -200,8 +200,8 @@ class NodeSessions:
         if self._is_of_copy(session):
             self._background(self._end_as_copy(session))
         elif is_of_copy(session, self.identity.session):
-            # The other process has the smaller session number, so it will stop. But the peers also refuse connections
-            # from this process until it has a new session number.
+            # Two processes use this node's id. The other one has the smaller session number, so it will stop. This one
+            # goes on, but the peers refuse its connections until it has a new session number.
             self._needs_number = True
 
     def close(self) -> None:
@@ -216,8 +216,8 @@ class NodeSessions:
                 await asyncio.sleep(OPEN_TIMEOUT_S)
                 continue
             if not self._has_caught_up:
-                # The feature level in this node's state may still be too low. Then OpenSession would leave out settings
-                # of this node that the cluster can already store.
+                # Catch up first: an outdated state may show a lower feature level than the cluster has. OpenSession
+                # would then leave out settings that the cluster can already store.
                 self._has_caught_up = await self._catch_up()
                 if not self._has_caught_up:
                     await asyncio.sleep(OPEN_PAUSE_S)
@@ -247,10 +247,10 @@ class NodeSessions:
             await asyncio.sleep(OPEN_PAUSE_S)
 
     def _report_changes(self) -> None:
-        """Report settings of this node that the cluster could not store when the session was opened.
+        """Send this node's settings to the cluster again, if the cluster can now store more of them.
 
-        The cluster can store them after its feature level has risen. In a new cluster, that happens when all members
-        have opened a session.
+        Opening a session leaves out the settings that need a higher feature level than the cluster has. In a new
+        cluster, the level rises when all members have opened a session.
         """
         member = self.member
         if member is None or not self.is_open or self._reporting:
@@ -287,9 +287,9 @@ class NodeSessions:
             return False
         member, leases = self.member, self.leader_sessions
         if member is not None and member.open and len(self._machine.state.members) > 1:
-            # The leader usually ends the previous session when its lease is over. But if this node leads, it cannot end
-            # any session before it has a new one of its own. So a leader only checks that the lease of its previous
-            # session is over.
+            # The previous session is still open. A follower waits until the leader ends it. If this node is the leader,
+            # it cannot end any session before it has a new one of its own. So it waits only until the lease of the
+            # previous session has run out.
             is_over = leases is not None and leases.is_doomed((self._member_id, member.session))
         else:
             is_over = True
@@ -297,9 +297,9 @@ class NodeSessions:
         return is_over
 
     async def _choose_number(self) -> bool:
-        """Choose an unused number for the next session. Return False if the node cannot open a session now.
+        """Make sure that `identity.session` is an unused number. Return False if the node cannot open a session now.
 
-        If the node needs a new number, first kill the attempts of the previous session.
+        If the number was already used or the peers refuse it, kill the attempts of that session and take a new number.
         """
         member = self.member
         if member is None or self._stops:

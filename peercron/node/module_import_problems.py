@@ -16,7 +16,7 @@ MAIL: Final = "imports"
 #: Maximum number of problems of one node that are sent and shown, and the maximum length of each reason.
 PROBLEMS_MAX: Final = 16
 PROBLEM_CHARS_MAX: Final = 300
-#: The problems of another node are shown for this time after its last message. Nodes send them every two seconds.
+#: How long another node's problems are shown after its last message. Each node sends its problems every two seconds.
 FRESH_S: Final = 5.0
 
 

@@ -1,8 +1,8 @@
 """Decides whether a node without data founds a cluster, joins one, or waits (--expect).
 
 The nodes find each other in DNS, which may show different addresses to each node. Each node announces a list of
-founders. A cluster is founded only if all nodes on a list announce this same list at the same time. A node that has
-begun to found a cluster never changes its mind while others may rely on it.
+founders. A cluster is founded only if all founders announce the same list at the same time. A node that has begun to
+found a cluster keeps its list for as long as other nodes may rely on it.
 
 Two clusters can arise only by a rare accident: before there is a leader, the nodes are split into two parts that do not
 find each other in DNS. One part has most of the founders. The other part has at least `expect` nodes, and founds
@@ -132,9 +132,10 @@ class Bootstrap:
         )
 
     def _choose(self, answers: Mapping[str, Answer]) -> tuple[tuple[str, ...], str]:
-        """Return the founders, and the reason why this node cannot found the cluster now.
+        """Choose the founders. Return (founders, why this node must wait).
 
-        The founders are empty if they cannot be chosen yet. The reason is "" if this node is one of them.
+        If the founders cannot be chosen yet, the tuple of founders is empty. If this node is one of the founders, it
+        has no reason to wait, and the text is "".
         """
         waiting = {address: answer for address, answer in answers.items() if isinstance(answer, Waiting)}
         known = {self.me, *self._sees, *answers, *(seen for answer in waiting.values() for seen in answer.sees)}

@@ -20,8 +20,8 @@ from peercron.units import counted
 
 log = logging.getLogger(__name__)
 
-#: A pending change is checked this often. It may wait for a leadership transfer, and nothing signals the end of a
-#: transfer.
+#: How often the leader checks whether a pending change of the members can go on. It must poll, because the change may
+#: be waiting for a leadership transfer to end, and no event signals that.
 CHECK_S: Final = 0.1
 #: Roles that a member may ask for.
 ROLES: Final = (Role.VOTER, Role.WITNESS, Role.LEARNER)
@@ -125,8 +125,8 @@ class MembershipChanges:
     def _free_name(self, now: Configuration, name: str, address: str) -> str:
         """Return the requested name. Raises Refused if it is taken or not valid.
 
-        If no name is requested, return the host of the address. If another member has that host or name, return
-        host-port.
+        If `name` is empty, the name is the host of `address`. If another member runs on that host, or that name is
+        taken, the port is appended: "host-port".
         """
         others = self._state().invitations.values()
         taken = {s.name: s.address for s in now.seats} | {i.name: i.address for i in others if i.address != address}

@@ -33,11 +33,11 @@ log = logging.getLogger(__name__)
 PATIENCE_S: Final = 3.0
 #: Pause between two rounds of questions.
 PAUSE_S: Final = 0.5
-#: Timeout of one question. The shorter timeout for opening the connection must expire first, because only its error
-#: says why a TLS handshake has failed.
+#: Timeout of one question, including the time to connect. It must be longer than DIAL_TIMEOUT_S, the timeout for
+#: connecting, because only the error from that timeout says why a TLS handshake has failed.
 ANSWER_S: Final = DIAL_TIMEOUT_S + 0.5
-#: After a question from another node, this node includes the sender in its own rounds of questions for this long, even
-#: if DNS does not list the sender.
+#: How long this node remembers the sender of a question. During that time it asks the sender in each round, even if DNS
+#: does not list the sender.
 CALLER_S: Final = 10.0
 #: Maximum number of nodes that are asked in one round. A cluster has fewer, so a DNS name with more addresses is
 #: probably wrong.
@@ -133,8 +133,8 @@ class _Inquiry:
             tls=lambda: certificates.current.peer_server if certificates else None,
             admit=lambda: self._questions < UNPROVEN_MAX,
         )
-        #: Address of each node that has sent this node a question -> when the question arrived. These addresses are
-        #: asked in return, even if DNS does not list them yet.
+        #: Maps the address of another node to the time when its last question arrived. This node asks these nodes in
+        #: return, even if DNS does not list them yet.
         self._callers: dict[str, float] = {}
         #: How many questions are being answered.
         self._questions = 0

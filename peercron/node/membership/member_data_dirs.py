@@ -1,4 +1,4 @@
-"""Reads from the uncommitted log which data directory belongs to which member.
+"""Finds the id of each member's data directory in the uncommitted log.
 
 After a restart, a node has only the state of its last snapshot, until a leader says how far the log is committed.
 Suppose that the other members have lost their data meanwhile. Then their majority can begin a new log under the same
@@ -19,7 +19,7 @@ from peercron.errors import TooOld
 from peercron.wire.codec import NAMES, UnknownRow, unpack_proposal
 from peercron.wire.untyped_msgpack import unpack
 
-#: Every command that opens a session contains these bytes. Other entries need not be decoded.
+#: Every command that opens a session contains these bytes, so log entries without them need not be decoded.
 _MARK = NAMES[OpenSession].encode()
 
 

@@ -32,8 +32,8 @@ class Membership:
         state: returns the replicated state.
         requests: sends requests to the leader.
         resign: starts to hand leadership to another member.
-        session_reported: called with a session number when a peer reports that another process seems to have opened
-            that session under this node's id.
+        session_reported: called when a peer suspects that a second process uses this node's id. The argument is the
+            number of the session that the second process opened.
     """
 
     def __init__(

@@ -47,10 +47,10 @@ class OwnMembership:
         requests: sends requests to the leader.
         state: returns the replicated state.
         on_reconfigured: called when a new configuration is active or committed.
-        logged_incarnations: member id -> id of the member's data directory, for members that the state does not list
-            yet.
-        session_reported: called with a session number when a peer reports that another process seems to have opened
-            that session under this node's id.
+        logged_incarnations: maps a member's id to the id of its data directory. It comes from log entries that are not
+            applied yet, and is used for members that the state does not list.
+        session_reported: called when a peer suspects that a second process uses this node's id. The argument is the
+            number of the session that the second process opened.
     """
 
     def __init__(
@@ -191,7 +191,7 @@ class OwnMembership:
         self._session_reported(session)
 
     def refused(self, peer: str, code: str, detail: str) -> None:
-        """Handle a rejection by another member. A code in FINAL ends this node's membership."""
+        """Handle a rejection by another member. If `code` is in FINAL, end this node's membership."""
         if not self.leaves:
             log.error("rejected_by_member", extra={"peer": peer, "code": code, "reason": detail})
         if code in FINAL:
@@ -238,7 +238,7 @@ class OwnMembership:
     # Methods that end the membership of this node.
 
     def session_refused(self, code: str, detail: str) -> None:
-        """End this node's membership if the cluster has refused a session to this node for good."""
+        """Handle the cluster's refusal to open a session. If the refusal is permanent, end this node's membership."""
         if code == "removed":
             self._expel(code, self._removed_text(self._identity.member))
         elif code == "copied":
@@ -272,11 +272,11 @@ class OwnMembership:
     def _rejoin_advice(self, reader: str = "") -> str:
         """Return advice on how a node can join again.
 
-        The advice must not say "this node", because other members log it, too.
+        The text appears in the logs of other members too, where the words "this node" would mislead. So it avoids them.
 
         Args:
-            reader: the address of the node that gets the advice, or "" for this node. The advice suggests another
-                address for --join if there is one, because a node cannot join via itself.
+            reader: the address of the node that must join again, or "" for this node. A node cannot join via itself, so
+                the text suggests a different address for --join if there is one.
         """
         own = self._identity.address
         others = [seat.address for seat in self._driver.replica.configuration.seats]
