@@ -20,6 +20,6 @@ def raise_soft_limit() -> None:
 
 
 def set_soft_limit(soft: int) -> None:
-    """Set the soft limit of this process. A child of the node needs this, because it inherits the raised limit."""
+    """Set the soft limit of this process. A child of the node calls this to undo the raised limit it inherited."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))

@@ -1,7 +1,7 @@
-"""The messages of a frame connection: many HTTP requests and their responses on one WebSocket.
+"""The messages of a frame connection, which is a WebSocket that carries many HTTP requests and their responses.
 
-A client sends `Requests`, and the node answers with `Responses` in any order. Both are encoded with msgpack. Requests
-can use the same routes that `POST /v1/batch` allows for its operations.
+A client sends `Requests`, and the node answers with `Responses` in any order. Both are encoded with msgpack. The
+allowed routes are the same as for the operations in `POST /v1/batch`.
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ class StateMachine:
     """The ClusterState of one member.
 
     Args:
-        me: this member's id. The verdicts of its proposals are collected.
+        me: this member's id. The verdicts on this member's proposals are collected in `verdicts`.
     """
 
     def __init__(self, me: str) -> None:
@@ -38,7 +38,7 @@ class StateMachine:
         self.state = ClusterState(event_log=EventLog(0))
         self._staging = Staging()
         self._tally = Statistics()
-        #: Grows when a snapshot has replaced `state` or its tables.
+        #: Counts how often a snapshot has replaced `state` or its tables.
         self.generation = 0
         #: (session, sequence number, verdict) of this member's proposals. The node takes them after each turn of the
         #: consensus loop.

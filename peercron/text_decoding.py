@@ -10,7 +10,7 @@ import re
 from json import detect_encoding
 
 _BYTE_ORDER_MARK = "\ufeff"
-#: One line end. Two carriage returns before a newline come from converting a file twice.
+#: Matches CR LF, and also CR CR LF, which results if a file is converted to Windows line ends twice.
 _LINE_END = re.compile(r"\r{1,2}\n")
 
 
@@ -49,7 +49,7 @@ def has_invalid_bytes(text: str) -> bool:
 
 
 def without_surrogates(text: str) -> str:
-    r"""Return the text with escapes in place of surrogates, which neither the log nor a message can hold.
+    r"""Replace the surrogates in a text with backslash escapes, so that it can be encoded for the log or a message.
 
     Surrogates come from bytes that are not UTF-8, for example in paths, or in the status line of an HTTP response.
 

@@ -49,7 +49,10 @@ def cure(text: str, error: str, *, or_json: bool = False) -> str:
 
 
 def _repeated_key(lines: Sequence[str]) -> str:
-    """Return advice that names a key that is set twice in a table, and both line numbers. The parser omits these."""
+    """Return advice if a table sets a key twice, or else "".
+
+    The advice names the key and both line numbers, because the parser's message does not.
+    """
     seen: dict[str, int] = {}
     for number, line in enumerate(lines, 1):
         if line.lstrip().startswith("["):

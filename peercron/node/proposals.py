@@ -17,7 +17,7 @@ from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError
 #: How often the deadlines of pending proposals are checked.
 CHECK_S: Final = 0.05
 
-#: Takes a command and a timeout in seconds, like `Proposals.submit`.
+#: A function that submits a command with a timeout in seconds, like `Proposals.submit`.
 Submit = Callable[[Command, float], "asyncio.Future[Verdict]"]
 
 

@@ -35,8 +35,8 @@ async def run_command(argv: Sequence[str]) -> tuple[int, str]:
     command.
 
     Raises:
-        OSError: the command cannot be started. If the host has setpriv or prlimit, the command is started through
-            them. A failed start then raises nothing, and shows only in the returned exit code and output.
+        OSError: no process can be started. On a host with setpriv or prlimit, these wrappers start the command. If
+            a wrapper cannot start it, this function returns the wrapper's exit code and output instead of raising.
     """
     reads, writes = os.pipe()
     tail = _Tail()

@@ -15,9 +15,10 @@ from peercron.probes.single_probe import Prober, Result
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A check, and the host of the checked node. `host` is empty unless peers run the check (see `Check.by_peers`)."""
+    """A health check that this node runs, together with the host to probe."""
 
     check: Check
+    #: The host of the checked node if its peers run the check (see `Check.by_peers`). Otherwise empty.
     host: str
 
 

@@ -33,7 +33,7 @@ class Result(NamedTuple):
 
 
 class Prober:
-    """Runs probes on this machine and over its network."""
+    """Runs probes of local processes, commands and files, and of URLs and TCP ports."""
 
     def __init__(self) -> None:
         self._session: ClientSession | None = None

@@ -158,9 +158,9 @@ def _own_end(task: asyncio.Task[Any]) -> AttemptEnd:
 
 
 def _success(returned: Any) -> AttemptEnd:
-    """Return the end of a successful attempt, with its result for later steps.
+    """Return the `AttemptEnd` of a successful attempt. If the job returned a dict, that is the result for later steps.
 
-    Only a dict is a result. If the dict is too long, or JSON cannot represent it, it is dropped and the reason says so.
+    A dict that is too long, or that JSON cannot represent, is dropped. `AttemptEnd.reason` then says why.
     """
     try:
         return AttemptEnd(AttemptState.SUCCEEDED, result=encode_result(returned) if isinstance(returned, dict) else "")

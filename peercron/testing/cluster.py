@@ -84,7 +84,7 @@ class LocalCluster:
 
     def __init__(self, *jobs: AnyJob, start: datetime = START, nodes: Sequence[str] = ("n1",)) -> None:
         self._clock = ManualClock(wall_ms=round(start.timestamp() * 1_000))
-        #: The replicated state, for tests that check more than the methods return. Tests must not modify it.
+        #: The replicated state, for details that no method returns. Tests may read it, but must not modify it.
         self.state: ClusterState = ClusterState()
         self._leases = _Leases()
         #: Set when something happened that the planner or the nodes may have to react to.
@@ -374,7 +374,7 @@ class LocalCluster:
 
 
 class _Leases:
-    """Expires leases, which the leader does in a real cluster."""
+    """Expires leases. In a real cluster, the leader does this."""
 
     def __init__(self) -> None:
         #: Lease -> when it expires.

@@ -34,8 +34,8 @@ class Outcome:
 class StepOutcome:
     """A step of a flow."""
 
-    #: A state as in `Outcome`, or "waiting", or "not_needed". For example, a step that runs only after a failure is not
-    #: needed if no earlier step failed.
+    #: One of the values of `Outcome.state`, or "waiting", or "not_needed". An example of "not_needed": the step runs
+    #: only after a failure, and no earlier step failed.
     state: str
     reason: str
     #: How many runs the job had in this flow. 0: the step was skipped, was not needed, or still waits.

@@ -23,7 +23,10 @@ class Stuck(Exception):
 
 
 class _Selector(selectors.DefaultSelector):
-    """Advances the clock instead of waiting, unless the job waits for a thread, a program or a server."""
+    """A selector that advances the virtual clock instead of sleeping.
+
+    It waits in real time while a thread or a subprocess runs, and up to ANSWER_S for data on open connections.
+    """
 
     def __init__(self, clock: ManualClock) -> None:
         super().__init__()

@@ -52,7 +52,7 @@ class Loaded:
     http_client: ssl.SSLContext
     #: The certificate that expires first: the node's own, or that of an issuer.
     expires_first: Certificate
-    #: The node's own certificate. Its lifetime decides how early `peercron doctor` warns.
+    #: The node's own certificate. Its lifetime decides how early `peercron doctor` warns about the expiry.
     own: Certificate
     #: Why other members refuse the certificate. Empty: they accept it.
     refusal: str
@@ -85,7 +85,7 @@ class NodeCertificates:
         if settings.tls_cert is None or settings.tls_key is None:
             return None
         host, http_host = split_address(settings.self_address)[0], split_address(settings.http_advertised)[0]
-        # Other members do not connect to HTTP on loopback, so the certificate need not be valid for that host.
+        # If `http_host` is a loopback address, other members do not connect to it, so the certificate need not name it.
         hosts = (host,) if http_host == host or is_loopback(http_host) else (host, http_host)
         return cls(settings.tls_cert, settings.tls_key, settings.tls_ca, hosts)
 

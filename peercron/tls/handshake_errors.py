@@ -26,7 +26,7 @@ _REASONS: Final = {
 }
 #: Errors that show that the peer does not use TLS. Such a peer gets no alert.
 _WITHOUT_ALERT: Final = frozenset({"WRONG_VERSION_NUMBER", "HTTP_REQUEST"})
-#: Where the current task collects the errors of its handshakes.
+#: The errors of failed handshakes in the current task. `tls_errors` creates the list, and `HandshakeObject` fills it.
 _failures: ContextVar[list[ssl.SSLError]] = ContextVar("failures")
 
 
@@ -60,16 +60,17 @@ class HandshakeObject(ssl.SSLObject):
 
 @contextmanager
 def tls_errors() -> Iterator[None]:
-    """Raise the ssl.SSLError of a failed handshake instead of the error that asyncio turns it into.
+    """Raise the original ssl.SSLError if a handshake in the block fails. asyncio may raise a less specific error.
 
-    To be used around the call that opens a connection.
+    Use this around the call that opens a connection.
     """
     failures: list[ssl.SSLError] = []
     token: Token[list[ssl.SSLError]] | None = _failures.set(failures)
     try:
         yield
     except GeneratorExit:
-        # The garbage collector closes this coroutine outside its task, so the context of the task is gone.
+        # The garbage collector is closing the coroutine from outside its task. Skip the reset of `_failures` below,
+        # because it works only in the context of that task.
         token = None
         raise
     except OSError as error:

@@ -18,7 +18,10 @@ _UTC_TIME_TAG: Final = 0x17
 
 
 class Certificate(NamedTuple):
-    """The fields of a certificate that matter here. Names are DER, instants are in ms since the epoch (UTC)."""
+    """The fields of a certificate that this module reads.
+
+    `issuer` and `subject` are DER-encoded names. The times are in ms since the epoch (UTC).
+    """
 
     issuer: bytes
     subject: bytes

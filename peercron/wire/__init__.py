@@ -1,1 +1,4 @@
-"""Wire: the byte formats of rows, commands, frames and snapshots. They use msgpack, which cannot run code."""
+"""Wire: the byte formats of rows, commands, frames and snapshots.
+
+They use msgpack, so decoding never runs code from the data, as pickle can.
+"""

@@ -8,8 +8,11 @@ missing fields.
 The format consists of the tags and of the order and types of the fields. To change any of them, you must also change
 `FORMAT`. Tests compare them with stored bytes.
 
-- No version can read malformed bytes, so all members skip them.
-- An unknown row, field or enum value comes from a newer version. A node that reads one in the log must stop.
+Decoding can fail in two ways:
+
+- The bytes are malformed. They fail in every version, so all members skip them.
+- The bytes hold an unknown row, field or enum value, so a newer version wrote them. A node that finds such bytes in the
+  log must stop.
 """
 
 from __future__ import annotations
@@ -66,7 +69,8 @@ def _enum_codec(enum: type[StrEnum]) -> tuple[Encode, Decode]:
     choices = {choice.value: choice for choice in enum}
 
     def encode(choice: Any) -> Any:
-        # An invalid value must not get into the log. No member could apply it, and the whole cluster would stop.
+        # The lookup raises KeyError for an invalid value, which keeps it out of the log. No member could apply such a
+        # value, and the whole cluster would stop.
         return values[choice]
 
     def decode(data: Any) -> Any:
@@ -135,8 +139,8 @@ def _unused(data: tuple[Any, ...], defaults: list[Any]) -> int:
 
 
 def _getter(names: list[str]) -> Callable[[Any], tuple[Any, ...]]:
-    """Return a function that reads all fields at once. attrgetter returns a tuple only for two or more names."""
-    if len(names) > 1:
+    """Return a function that returns the named fields of a row as a tuple."""
+    if len(names) > 1:  # attrgetter returns a tuple only for two or more names
         return attrgetter(*names)
     return lambda value: tuple([getattr(value, name) for name in names])
 
@@ -194,7 +198,7 @@ def unpack_proposal(data: bytes) -> commands.Proposal:
 
     Raises:
         UnknownRow: a newer version wrote the proposal, and this version cannot read all of it.
-        ValueError, TypeError: the bytes are malformed, for every version.
+        ValueError, TypeError: the bytes are malformed, so no version can read them.
     """
     plain = msgpack.unpackb(data, use_list=False)
     member, session, seq, floor, (name, _), *_ = plain

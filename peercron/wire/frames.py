@@ -44,7 +44,7 @@ _COUNTER: Final = struct.Struct(">Q")
 
 
 def secret_key(secret: bytes) -> bytes:
-    """Return a key that is derived from the cluster's secret. A key from an empty secret proves nothing."""
+    """Derive a key from the cluster's secret. If the secret is empty, anyone can derive the key and pass as a peer."""
     return hashlib.blake2b(secret, person=b"peercron-secret", digest_size=32).digest()
 
 
@@ -205,7 +205,8 @@ class Channel:
 
     def _check_cluster(self, claim: Claim) -> None:
         cluster = self._credentials.cluster
-        # A node without a cluster may connect to a member in order to join. A member must not connect to such a node.
+        # A node that belongs to no cluster yet may dial a member in order to join. The other direction is refused: a
+        # member must not dial such a node.
         joining = not cluster if self._dialer else not claim.cluster
         if self._dialer and cluster and not claim.cluster:
             raise PeerRejected(f"{claim.member} belongs to no cluster yet")
@@ -235,7 +236,9 @@ class Channel:
 
 
 def _parse_greeting(data: bytes) -> tuple[int, int, Claim]:
-    """Return (oldest version, newest version, claim of the sender). Ignores elements of newer versions.
+    """Return (oldest version, newest version, claim of the sender).
+
+    A newer version may append more elements to the greeting. They are ignored.
 
     Raises:
         PeerRejected: the greeting is malformed.

@@ -26,7 +26,8 @@ from peercron.wire.codec import UnknownRow, decoder, encoder, from_plain, to_pla
 
 FORMAT: Final = 1
 DIGEST_BYTES: Final = 16
-#: Maximum rows, and approximate bytes, of one block. The event loop can do other work between two blocks.
+#: A block ends when it reaches BLOCK_ROWS rows or BLOCK_BYTES bytes. Small blocks let the event loop do other work in
+#: between.
 BLOCK_ROWS: Final = 200
 BLOCK_BYTES: Final = 64 << 10
 _LENGTH: Final = struct.Struct(">I")
@@ -158,7 +159,10 @@ def _fields() -> tuple[tuple[str, Any], ...]:
 
 @cache
 def _always_written() -> frozenset[str]:
-    """Return the fields of the state that are in the snapshots of all releases, even if the state is empty."""
+    """Return the names of the ClusterState fields that every snapshot must contain.
+
+    A snapshot may lack the other fields: tables, which can be empty, and fields that were added after feature level 1.
+    """
     late = {field.name for field in late_fields(ClusterState)}
     return frozenset(name for name, kind in _fields() if name not in late and typing.get_origin(kind) is not dict)
 

@@ -31,7 +31,7 @@ FORMAT: Final = 1
 DIGEST_BYTES: Final = 32
 CHUNK_CONTENT_BYTES: Final = 120 * 1024
 HEADER_BYTES_MAX: Final = 64 * 1024
-#: The fastest zlib level. Higher levels save little more.
+#: The fastest zlib level. Higher levels make the file only slightly smaller.
 COMPRESSION: Final = 1
 _HEAD: Final = struct.Struct(">8sII")
 _LENGTH: Final = struct.Struct(">I")
@@ -42,7 +42,7 @@ assert CHUNK_CONTENT_BYTES + 1024 <= RESTORE_PART_BYTES_MAX, "a chunk must fit i
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """The header of a snapshot file. `jobs`, `runs`, `ledger`, `keys` and `members` say how many rows the file has."""
+    """The header of a snapshot file."""
 
     cluster: str
     #: `index` and `generation` of the ClusterState.
@@ -54,6 +54,7 @@ class Header:
     created_ms: int
     #: The version of peercron that wrote the file.
     version: str
+    #: How many jobs, runs, ledger entries, keys and members the snapshot contains.
     jobs: int
     runs: int
     ledger: int

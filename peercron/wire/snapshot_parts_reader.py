@@ -10,8 +10,8 @@ from peercron.errors import SnapshotDamaged, SnapshotTooNew, TooOld
 from peercron.wire.snapshot import SnapshotChecker, SnapshotReader, SnapshotUnreadable
 from peercron.wire.snapshot_file import decompress_chunk
 
-#: Maximum number of parts that are read each time a part arrives. A member that restarts during the restore must read
-#: all earlier parts again. It can catch up only if this number is greater than one.
+#: Each time a part arrives, a member reads up to this many unread parts. The number must be greater than one, so that a
+#: member can catch up: if it restarts during the restore, it has to read all earlier parts again.
 PARTS_PER_ARRIVAL: Final = 2
 #: Errors that malformed bytes can cause while they are read.
 _UNREADABLE: Final = (
@@ -60,7 +60,7 @@ class PartsReader:
 
 
 def snapshot_check() -> PartsReader:
-    """Return a reader that keeps only the feature level, to check whether a snapshot is readable."""
+    """Return a reader that only checks whether a snapshot is readable. It discards all data but the feature level."""
     return PartsReader(SnapshotChecker())
 
 

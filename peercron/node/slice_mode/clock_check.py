@@ -1,4 +1,4 @@
-"""Decides whether this node's wall clock is good enough to run slices, because no other node checks that.
+"""Decides whether this node's wall clock is good enough to run slices. In mode slice, each node checks itself.
 
 With three or more clocks, a clock is wrong if it differs from their median by more than CLOCK_BOUND_MS.
 
@@ -32,9 +32,9 @@ class ClockCheck:
 
     def __init__(self, clocks: ClockOffsets) -> None:
         self._clocks = clocks
-        #: The baseline for checks while no peer is connected: (how many ms this node's clock was ahead of the others,
-        #: `ClockOffsets.set_ms` at that moment). Both values are from the last check with a peer. Exception: if the
-        #: clock of the only peer had jumped, they are from the last moment when the two clocks agreed.
+        #: Two values from the last check with a connected peer: how many ms this node's clock was ahead of the others,
+        #: and `ClockOffsets.set_ms`. `problem` estimates from them while no peer is connected. If the only peer's clock
+        #: had jumped, the values are instead from the last moment when the two clocks agreed.
         self._last = (0, 0)
 
     def problem(self, now_ms: int, seen_ms: int) -> str:

@@ -44,7 +44,8 @@ log = logging.getLogger(__name__)
 NAME: Final = "slices.log"
 #: Maximum number of entries that this node has not yet reported to the cluster, for all jobs together.
 KEPT_MAX: Final = 10_000
-#: The file is rewritten when it is larger than REWRITE_BYTES, and more than REWRITE_FACTOR times as large as needed.
+#: The file is rewritten without its obsolete records when it exceeds both REWRITE_BYTES and REWRITE_FACTOR times its
+#: estimated size after the rewrite.
 REWRITE_BYTES: Final = 256 << 10
 REWRITE_FACTOR: Final = 4
 #: Maximum number of records that are buffered while the disk cannot be written. If there are more, the buffer is
@@ -263,8 +264,8 @@ class SliceJournal:
         self._disk.publish(fresh, NAME)
 
     def _records(self) -> list[Record]:
-        # The first record stores the index, even if there are no jobs. After a restart, the replicated state may be
-        # older than this index. Such a state must not bring back jobs that were deleted later.
+        # The first record stores `self.index`, even if there are no jobs. After a restart, the runner needs the index
+        # to recognize an outdated replicated state. Otherwise it would copy deleted jobs back from that state.
         records: list[Record] = [PlanRecord("", self.index, None)]
         records += [PlanRecord(uid, self.index, plan) for uid, plan in self.plans.items()]
         records += [SlotsReportedRecord(uid, latest_ms) for uid, latest_ms in self._latest.items() if uid in self.plans]

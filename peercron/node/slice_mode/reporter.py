@@ -84,7 +84,7 @@ class SliceReporter:
         if isinstance(verdict, Refused) and verdict.code is not Refusal.NOT_FOUND:
             log.warning("slice_report_refused", extra={"reason": words(verdict.detail)})
             return False
-        if isinstance(verdict, Refused):  # the job was deleted, or the cluster has forgotten this node's slices of it
+        if isinstance(verdict, Refused):  # the job was deleted, or this node is no longer listed as a slice owner
             log.warning("slice_report_dropped", extra={"entries": len(entries), "reason": words(verdict.detail)})
         # `reported` adds a record in memory. If the node is killed before it writes the record to disk, it reports the
         # entries again, and the cluster ignores them.

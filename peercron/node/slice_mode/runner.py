@@ -99,7 +99,7 @@ class SliceRunner:
     ) -> None:
         self._name, self._machine, self._clock, self._journal = name, machine, clock, journal
         self._spec, self._clock_problem, self._supervisor = spec, clock_problem, supervisor
-        #: Jobs by their next slot on this node.
+        #: Job uids, ordered by when each job is due: at its next slot on this node, or for the next search for one.
         self._due = TimerQueue()
         #: Job uid -> the part of its schedule that was searched for this node's slots.
         self._searched: dict[str, Searched] = {}
@@ -147,7 +147,7 @@ class SliceRunner:
     def check_clock(self) -> None:
         """Check this node's clock. Called every two seconds.
 
-        If the two clocks of a cluster of two nodes differ, only regular checks can show which of them has jumped.
+        A cluster of two nodes needs these regular checks: if its clocks differ, nothing else shows which one jumped.
         """
         self._check_clock(self._clock.wall_ms())
 
@@ -188,7 +188,10 @@ class SliceRunner:
 
     @property
     def behind(self) -> bool:
-        """Whether the state is older than the journal, as after a restart. Then the state may have old node names."""
+        """Whether the replicated state is older than the journal, for example after a restart.
+
+        Such a state may still list this node under an earlier name.
+        """
         return self._machine.state.index < self._journal.index
 
     @property
@@ -253,7 +256,8 @@ class SliceRunner:
         if known.slot_ms is None and known.through_ms <= self._clock.wall_ms():
             try:
                 slot_ms, searched_ms = own.next_after(known.through_ms, SLOTS_PER_SEARCH)
-            except ScheduleError as error:  # this node's time zone data may be older than another node's
+            except ScheduleError as error:
+                # Another node accepted this schedule, but its time zone data may be newer than this node's.
                 log.error("slices_unreadable", extra={"job": plan.job.key, "reason": str(error)})  # noqa: TRY400
                 self._due.put(uid, self._clock.wall_ms() + RETRY_MS)
                 return
@@ -263,7 +267,10 @@ class SliceRunner:
             self._due.put(uid, known.through_ms if known.slot_ms is None else known.slot_ms)
 
     def _known(self, own: NodeSlots, after_ms: int) -> Searched:
-        """Return the searched part of the schedule that includes `after_ms`. If there is none, return an empty part."""
+        """Return the time range that was already searched for this node's slots, if it contains `after_ms`.
+
+        Otherwise return an empty range at `after_ms`.
+        """
         known = self._searched.get(own.uid)
         if known is not None and known.own != own:
             known = _unchanged_part(known, own)
@@ -294,7 +301,9 @@ class SliceRunner:
         if not self._problem and (self._due.next_ms() or INSTANT_NEVER) > now_ms:
             return
         self._check_clock(now_ms)
-        if self._problem:  # with a clock that runs ahead, future slots would be recorded as missed
+        if self._problem:
+            # Go no further than the time of the last log entry. This node's clock may be ahead, and future slots must
+            # not be recorded as missed.
             now_ms = min(now_ms, self._machine.state.now_ms)
         due, now_s, started = list[str](), self._clock.monotonic(), list[tuple[SlicePlan, StartSlot]]()
         while self._clock.monotonic() - now_s < DECIDE_S_MAX and (uid := self._due.pop(now_ms)) is not None:
@@ -364,9 +373,10 @@ class SliceRunner:
 
 
 def _unchanged_part(known: Searched, own: NodeSlots) -> Searched | None:
-    """Return the part of an earlier search that is still valid for `own`.
+    """Return the part of the searched range that is still valid after this node's slots have changed to `own`.
 
-    Returns None if a field other than `shares` has changed, because then the whole search is invalid.
+    If only `shares` (the assignments of slices to nodes) has changed, the range is valid until that change takes
+    effect. If another field has changed, the whole range is invalid, and the result is None.
     """
     if known.own._replace(shares=own.shares) != own:
         return None
