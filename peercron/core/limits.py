@@ -16,8 +16,8 @@ NODE_RUNS_MAX_MAX = 8_192
 #: Maximum number of attempts that are assigned to one node and have not started yet. At this limit, the node gets no
 #: more attempts until one of them has started or ended.
 NODE_UNSTARTED_MAX = 16
-#: For NODE_UNSTARTED_MAX, this many HTTP or TCP calls count as one attempt. Calls count less because they start no
-#: process, so they cannot starve the node of CPU time.
+#: For NODE_UNSTARTED_MAX, this many HTTP or TCP calls count as one attempt. Calls start no process, so they cannot
+#: starve the node of CPU time. A call with at_most_once counts as a whole attempt.
 CALLS_PER_UNSTARTED = 4
 #: When a command frees capacity on a node, `apply` immediately tries to start up to this many of the runs that wait for
 #: the node. The planner places the remaining runs later.

@@ -21,7 +21,7 @@ from peercron.core.model.policies import Mode, OnDisconnect
 from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.placement.shard_actions import does_work_of_slot
-from peercron.core.queries.capacity import is_call, room_on
+from peercron.core.queries.capacity import is_repeatable_call, room_on
 from peercron.core.queries.incoming_payloads import event_variables, payload_of, with_payload
 from peercron.core.queries.queue_item_runs import with_item
 from peercron.core.reasons import words
@@ -57,12 +57,12 @@ DECIDED: Final = frozenset({Refusal.STALE_TOKEN, Refusal.STALE_SESSION, Refusal.
 #: The node delays the report of an attempt's start by this time. If the attempt ends meanwhile, a single report covers
 #: both the start and the end.
 SHORT_S: Final = 0.25
-#: The lowest feature level in which the report of an end can also contain the start, the result, and the use of CPU and
-#: memory.
+#: From this feature level on, `AttemptFinished` can also contain the attempt's start time, its result, and its CPU and
+#: memory usage.
 DETAILS_LEVEL: Final = 3
-#: The shorter delay that is used instead of SHORT_S while this node can take no more attempts. The cluster limits how
-#: many attempts of a node may be unstarted, so reporting a start early can make room for another attempt. An HTTP or
-#: TCP call counts less toward that limit, so its delay is this value times CALLS_PER_UNSTARTED.
+#: Replaces SHORT_S while this node can take no more attempts. Until its start is reported, an attempt counts toward the
+#: limit NODE_UNSTARTED_MAX, so an early report can make room for another attempt. An HTTP or TCP call counts less
+#: toward that limit, so its delay is this value times CALLS_PER_UNSTARTED.
 SHORT_WITHOUT_ROOM_S: Final = 0.02
 #: After the node has reported the end of an attempt, it collects further ends for this time and reports them in one
 #: batch. This saves log entries and thus time.
@@ -109,8 +109,8 @@ class Reconciler:
         #: (run id, token) -> (delayed report of the attempt's start, timer that sends it). If the attempt ends first,
         #: the timer is cancelled, and the report of the end includes the start.
         self._starts: dict[tuple[str, int], tuple[AttemptStarted, asyncio.TimerHandle]] = {}
-        #: Ends of attempts that are reported when `_ends_timer` fires. While that timer is not running, each end is
-        #: reported at once.
+        #: Reports of finished attempts, which are sent together when `_ends_timer` fires. While that timer is not
+        #: running, each report is sent at once.
         self._ends: list[AttemptFinished] = []
         self._ends_timer: asyncio.TimerHandle | None = None
         self._seen_index = -1
@@ -145,8 +145,8 @@ class Reconciler:
         """Report the start of an attempt. From feature level 3 on, the report is sent after a short delay.
 
         If the attempt ends during this delay, one report contains its start and its end. The delay is shorter while
-        this node can take no more attempts. The cluster limits how many attempts of a node may be unstarted, so an
-        early report can make room for another attempt.
+        this node can take no more attempts. Until its start is reported, an attempt counts toward the limit
+        NODE_UNSTARTED_MAX, so an early report can make room for another attempt.
         """
         state, command = self._machine.state, AttemptStarted(run_id, token, started_ms)
         if state.level < DETAILS_LEVEL:
@@ -162,7 +162,7 @@ class Reconciler:
         if room_on(state, self._member_id):
             return SHORT_S
         run = state.runs.get(run_id)
-        return SHORT_WITHOUT_ROOM_S * (CALLS_PER_UNSTARTED if run is not None and is_call(run) else 1)
+        return SHORT_WITHOUT_ROOM_S * (CALLS_PER_UNSTARTED if run is not None and is_repeatable_call(run) else 1)
 
     def _report_ready(self, run_id: str, token: int) -> None:
         """Report that an attempt is prepared and is waiting for the other shards of its run."""

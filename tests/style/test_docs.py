@@ -219,7 +219,9 @@ LIMITS: dict[str, int | str] = {
     "longest `timeout`": f"{limits.TIMEOUT_MS_MAX // 86_400_000} days",
     "attempts of one run; after the last one the run is `lost`": limits.ATTEMPTS_MAX,
     "attempts at a time on one node (`runs_max`); further ones wait or go to other nodes": limits.NODE_RUNS_MAX,
-    "attempts that wait for their start on one node; four HTTP or TCP calls count as one": limits.NODE_UNSTARTED_MAX,
+    "attempts that wait for their start on one node; four `at_least_once` HTTP or TCP calls count as one": (
+        limits.NODE_UNSTARTED_MAX
+    ),
     'ended attempts on one node that left processes running (`background = "keep"`)': execution_limits.BACKGROUND_MAX,
     'live runs of one job with `overlap = "allow"`; further ones are skipped': limits.LIVE_RUNS_PER_JOB_MAX,
     'waiting slots with `overlap = "queue_all"`; further ones are skipped': limits.QUEUED_SLOTS_MAX,

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_RUNS_MAX, NODE_UNSTARTED_MAX
 from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import HttpTask, TcpTask
 from peercron.core.queries.locks import waiter_id_of
@@ -59,12 +60,16 @@ def room_on(state: ClusterState, member_id: str) -> int:
     return max(0, places) if places < room else room
 
 
-def is_call(run: Run) -> bool:
-    """Return whether the run's attempts are HTTP or TCP calls, as opposed to processes.
+def is_repeatable_call(run: Run) -> bool:
+    """Return whether the run's attempts are HTTP or TCP calls that are made again if they are lost.
 
-    Return False if the run has no `definition` yet. It gets one with its first attempt at the latest.
+    A node gets more of these at a time than of other attempts. Calls with at_most_once are not among them, because
+    a crash of the node would then end more runs that it had not made yet.
     """
-    return run.definition is not None and isinstance(run.definition.task, HttpTask | TcpTask)
+    definition = run.definition
+    if definition is None or definition.guarantee is Guarantee.AT_MOST_ONCE:
+        return False
+    return isinstance(definition.task, HttpTask | TcpTask)
 
 
 def has_room_for(state: ClusterState, run_id: str, member_id: str) -> bool:
@@ -176,7 +181,7 @@ def _decrement(counts: dict[str, int], key: str) -> None:
 
 
 def _unstarted_key(run: Run, member_id: str) -> str:
-    return _calls_key(member_id) if is_call(run) else _processes_key(member_id)
+    return _calls_key(member_id) if is_repeatable_call(run) else _processes_key(member_id)
 
 
 def _processes_key(member_id: str) -> str:

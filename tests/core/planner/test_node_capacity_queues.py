@@ -40,7 +40,7 @@ from peercron.core.model.health_checks import Check, EndpointProbe
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.jobs import Job
 from peercron.core.model.locks import Claim
-from peercron.core.model.policies import Concurrency, Mode, Overlap, Retry
+from peercron.core.model.policies import Concurrency, Guarantee, Mode, Overlap, Retry
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import HttpTask, TcpTask
 from peercron.core.model.triggers import AtTrigger, ManualTrigger
@@ -124,6 +124,12 @@ def test_a_node_gets_more_unstarted_calls_than_commands(task: HttpTask | TcpTask
     apply_plans(state, planner)
     assert len(live(state, "a")) == most + 1
     assert list(violations(state)) == []
+
+
+def test_a_node_gets_no_more_at_most_once_calls_than_commands() -> None:
+    state = cluster("a")
+    burst(state, NODE_UNSTARTED_MAX + 9, task=HttpTask("GET", "http://localhost/"), guarantee=Guarantee.AT_MOST_ONCE)
+    assert len(live(state, "a")) == NODE_UNSTARTED_MAX
 
 
 def test_unstarted_calls_and_commands_share_the_room_of_a_node() -> None:
