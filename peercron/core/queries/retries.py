@@ -97,8 +97,9 @@ def node_awaited_until_ms(shard: Run, now_ms: int) -> int:
     if last is None or last.state is not AttemptState.LOST or last.finished_ms is None:
         return 0
     retry, until_ms = shard.definition.retry, min(last.finished_ms, now_ms)
-    losses = sum(attempt.state is AttemptState.LOST for attempt in shard.attempts)
-    for nth in range(losses, retry.max + 1):
+    # Only started attempts count. A node that is being stopped can lose a second attempt, which it never starts.
+    losses = sum(attempt.state is AttemptState.LOST and attempt.started_ms is not None for attempt in shard.attempts)
+    for nth in range(max(1, losses), retry.max + 1):
         until_ms += min(retry.cap_ms, _growing_ms(retry, nth))
         if until_ms > now_ms:
             return until_ms

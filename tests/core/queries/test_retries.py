@@ -378,13 +378,17 @@ def test_a_seeded_number_is_reproducible_and_in_range(seed: str, below: int) -> 
 def test_a_lost_shard_waits_for_its_node_through_the_remaining_pauses(
     retry: Retry, losses: int, now_ms: int, until_ms: int
 ) -> None:
-    lost = Attempt(1, "id-a", 1, 1, AttemptState.LOST, NOW, finished_ms=NOW)
+    lost = Attempt(1, "id-a", 1, 1, AttemptState.LOST, NOW, started_ms=NOW, finished_ms=NOW)
     shard = Run(
         *("1/1#0", "1", "default/job", 1, False, RunState.QUEUED, NOW),
         attempts=(lost,) * losses,
         definition=definition(retry=retry),
     )
     assert retries.node_awaited_until_ms(shard, NOW + now_ms) == (NOW + until_ms if until_ms else 0)
+    unstarted = replace(lost, started_ms=None)
+    for same in ((*shard.attempts, unstarted), *([(unstarted,)] if losses == 1 else [])):
+        waits_until_ms = retries.node_awaited_until_ms(replace(shard, attempts=same), NOW + now_ms)
+        assert waits_until_ms == (NOW + until_ms if until_ms else 0), "an attempt that never started costs no pause"
     for other in ((), (replace(lost, state=AttemptState.FAILED),), (replace(lost, finished_ms=None),)):
         assert retries.node_awaited_until_ms(replace(shard, attempts=other), NOW + now_ms) == 0
 
