@@ -11,9 +11,10 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
-from peercron.core.placement.shard_actions import SHARED, name_of, shard_before
+from peercron.core.placement.shard_actions import SHARED, shard_before
 from peercron.core.queries.capacity import job_full, occupy, pool_full
 from peercron.core.queries.locks import lock_taken
+from peercron.core.queries.member_names_and_sessions import name_to_store
 from peercron.core.queries.retries import start_delay
 from peercron.core.quick_replace import replace
 from peercron.core.reasons import coded, stored
@@ -47,7 +48,7 @@ def _no_grant_left(state: ClusterState, job: Job, run: Run) -> str:
 
 def _node_before(state: ClusterState, job: Job, run: Run) -> str:
     before = state.runs.get(shard_before(state, run))
-    return coded("shard_before", name_of(state, before.member)) if before is not None else ""
+    return coded("shard_before", name_to_store(state, before.member)) if before is not None else ""
 
 
 #: Checks for whether a run must wait, in the order in which they are called. Each returns the reason to wait, or "" if

@@ -14,9 +14,7 @@ from peercron.core.apply.node_capacity_queues import renew_room_queues
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FORMER_NAMES_KEPT, GENERATION_MAX, GENERATION_SHIFT, REMOVED_KEPT
 from peercron.core.model.members import Configuration, Seat
-
-#: From this feature level on, the names of removed members are remembered.
-NAMES_LEVEL = 3
+from peercron.core.queries.member_names_and_sessions import NAMES_LEVEL
 
 
 def configure(state: ClusterState, configuration: Configuration) -> None:

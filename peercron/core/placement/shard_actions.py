@@ -27,6 +27,7 @@ from peercron.core.placement.eligibility import exclusion
 from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL, substitute
 from peercron.core.queries.capacity import ROOM_LEVEL
 from peercron.core.queries.health_checks import health_problem
+from peercron.core.queries.member_names_and_sessions import name_to_store
 from peercron.core.queries.retries import node_awaited_until_ms
 from peercron.core.reasons import coded
 
@@ -202,7 +203,7 @@ def _in_order(state: ClusterState, run: Run, definition: Definition, live: Seque
     """Run one shard after another. The first that does not succeed ends the sequence, unless quorum = any."""
     failed = next((shard for shard in run.ended if shard.state is not RunState.SUCCEEDED), None)
     if failed is not None and definition.quorum is not Quorum.ANY:
-        reason = coded("order_stopped", name_of(state, failed.member), failed.state.value)
+        reason = coded("order_stopped", name_to_store(state, failed.member), failed.state.value)
         return ShardActions(end=_each_with(_queued(live), RunState.SKIPPED, reason))
     return ShardActions() if len(_queued(live)) < len(live) else ShardActions(start=(live[0],))
 
@@ -244,7 +245,7 @@ def _outcome(state: ClusterState, run: Run, definition: Definition) -> tuple[Run
     first = next(shard for shard in run.ended if shard.state is worst)
     if worst is RunState.CANCELLED and run.barrier_by_ms == GIVEN_UP:
         worst = RunState.TIMED_OUT  # the shards were cancelled because the barrier never opened
-    missed = (done, run.shards, quorum_size, quorum, name_of(state, first.member), first.state.value)
+    missed = (done, run.shards, quorum_size, quorum, name_to_store(state, first.member), first.state.value)
     if first.reason:
         return worst, coded("quorum_missed_because", *missed, first.reason)
     return worst, coded("quorum_missed", *missed)
@@ -278,10 +279,10 @@ def _why_over(state: ClusterState, run: Run, definition: Definition, winner: Sha
     if definition.losers is Losers.WAIT:
         return ""
     if winner is not None:
-        return coded("contest_won", name_of(state, winner.member))
+        return coded("contest_won", name_to_store(state, winner.member))
     started = next((shard for shard in run.ended if any(attempt.started_ms for attempt in shard.attempts)), None)
     if definition.guarantee is Guarantee.AT_MOST_ONCE and started is not None:
-        return coded("contest_started", name_of(state, started.member))
+        return coded("contest_started", name_to_store(state, started.member))
     return ""
 
 
@@ -302,11 +303,6 @@ def _contest_outcome(run: Run, winner: Shard | None) -> ShardActions:
         return ShardActions(outcome=(failed[0].state, failed[0].reason))
     lost = run.ended[-1] if run.ended else None
     return ShardActions(outcome=(RunState.LOST, lost.reason if lost else coded("contest_empty")))
-
-
-def name_of(state: ClusterState, member_id: str) -> str:
-    member = state.members.get(member_id)
-    return member.info.name if member is not None else member_id
 
 
 def _queued(live: Sequence[Run]) -> tuple[Run, ...]:

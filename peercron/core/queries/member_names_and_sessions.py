@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
 
+#: From this feature level on, the state keeps the names of removed members, and stored reasons use these names.
+NAMES_LEVEL = 3
+
 
 def name_of(state: ClusterState, member_id: str) -> str:
     """Return the name of a member or a removed member. If the name is not known, return the id."""
@@ -11,6 +14,11 @@ def name_of(state: ClusterState, member_id: str) -> str:
     if member is not None:
         return member.info.name
     return seat.name if seat is not None else state.former_names.get(member_id, member_id)
+
+
+def name_to_store(state: ClusterState, member_id: str) -> str:
+    """Return the name of a member for a reason that `apply` stores. Release 0.2.0 stores the id of a removed member."""
+    return name_of(state, member_id) if state.level >= NAMES_LEVEL or member_id in state.members else member_id
 
 
 def has_open_session(state: ClusterState, member_id: str, session: int) -> bool:

@@ -8,7 +8,7 @@ from peercron.core.apply import apply
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.commands import ExpireSession
 from peercron.core.model.members import Configuration
-from peercron.core.queries.member_names_and_sessions import has_open_session, name_of
+from peercron.core.queries.member_names_and_sessions import has_open_session, name_of, name_to_store
 from tests.core.builders import cluster, done
 from tests.core.queries.test_job_nodes import seated
 
@@ -19,7 +19,9 @@ def test_a_removed_member_keeps_its_name() -> None:
     configure(state, Configuration((state.seats["id-a"],)))
     apply(state, ExpireSession("id-b", 1), 0)
     assert "id-b" not in state.members
-    assert name_of(state, "id-b") == "b"
+    assert name_of(state, "id-b") == name_to_store(state, "id-b") == "b"
+    state.level = 2
+    assert (name_to_store(state, "id-a"), name_to_store(state, "id-b")) == ("a", "id-b"), "as in release 0.2.0"
 
 
 def test_the_name_of_a_member_comes_from_its_session_before_its_seat() -> None:
