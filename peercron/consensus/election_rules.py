@@ -11,7 +11,7 @@ These rules extend those of Raft:
 - If two members ask each other for pre-votes, the one with the newer log campaigns. If their logs are equal, the one
   that is earlier in a fixed order of the members campaigns. So votes rarely split, even on busy machines.
 - A member that lost the tail of its journal may have forgotten a vote or an entry. It votes only for a member whose log
-  is the newest of all.
+  is the newest of all. A member whose data directory may be a copy does the same in its first seconds; see COPY_S.
 """
 
 from __future__ import annotations
@@ -52,6 +52,11 @@ ROUND_COUNTS_S = 1.0
 #: A member refuses a pre-vote while it hears the leader. If it loses the leader within this time after the refusal, it
 #: reconsiders the request.
 DEFERRED_PREVOTE_S = 0.25
+#: A copy of a running member's data directory lacks the entries that the original has acknowledged since. So for this
+#: long after its start, a possible copy votes as if its journal were incomplete. That is enough time for it to connect
+#: to all reachable peers, which then drop the original. Later it votes as usual, because the start after a reboot looks
+#: the same, and the member may be needed for a majority.
+COPY_S = 5.0
 
 
 @dataclass(slots=True)
@@ -74,6 +79,8 @@ class ElectionRules:
     peer_logs: dict[str, tuple[LogPosition, int]] = field(default_factory=dict)
     #: When the next pre-vote round may begin.
     retry_at_s: float = float("-inf")
+    #: Until this time, this member votes as if its journal were incomplete; see COPY_S.
+    may_be_copy_until_s: float = float("-inf")
     _round: int = 0
     #: When the current pre-vote round began.
     _round_began_s: float = float("-inf")

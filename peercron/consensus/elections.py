@@ -60,7 +60,7 @@ class Elections:
             return
         if first == kernel.me:
             self._rules.count_offers(kernel.term + 1, self._position(), kernel.now_s)
-        elif not kernel.journal.incomplete:
+        elif not self._may_lack_entries():
             term, index = self._position()
             position = {"last_log_index": index, "last_log_term": term}
             self._outbox.send(first, {"type": "prevote_ok", "round": OFFER, "term": kernel.term + 1, **position})
@@ -156,8 +156,11 @@ class Elections:
         self._rules.peer_logs[peer] = (_position_of(message), message["_t"])
 
     def _would_vote(self, candidate: str, term: int, theirs: LogPosition) -> bool:
-        incomplete = self._kernel.journal.incomplete
-        return self._rules.would_vote(candidate, term, self._position(), theirs, incomplete=incomplete)
+        return self._rules.would_vote(candidate, term, self._position(), theirs, incomplete=self._may_lack_entries())
+
+    def _may_lack_entries(self) -> bool:
+        """Return whether entries that were acknowledged under this member's id may be missing from its journal."""
+        return self._kernel.journal.incomplete or self._kernel.now_s < self._rules.may_be_copy_until_s
 
     def _has_leader(self) -> bool:
         """Return whether this member hears a leader or, if it leads itself, has recently heard from a majority."""

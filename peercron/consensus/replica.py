@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from peercron.consensus.clock_offsets import ClockOffsets
 from peercron.consensus.configurations import decode
-from peercron.consensus.election_rules import ElectionRules
+from peercron.consensus.election_rules import COPY_S, ElectionRules
 from peercron.consensus.elections import Elections
 from peercron.consensus.failure_detector import FailureDetector
 from peercron.consensus.leadership_transfer import LeadershipTransfer
@@ -116,6 +116,10 @@ class Replica:
         return self.journal[self.kernel.applied + 1 - self.journal.base[0] :]
 
     # Methods to call between two calls of `step`.
+
+    def start_as_possible_copy(self, now_s: float) -> None:
+        """Vote with care for COPY_S, because the data directory may be a copy whose original still runs."""
+        self._election_rules.may_be_copy_until_s = now_s + COPY_S
 
     def connected(self, peer: str, now_s: float) -> None:
         """Record a new connection to a peer."""

@@ -235,6 +235,8 @@ class Node:
             log.warning("two_voters", extra={"reason": warning})
         if journal.cut_bytes:
             log.warning("journal_tail_cut", extra={"bytes": journal.cut_bytes})
+        if self._was_moved:
+            self.driver.replica.start_as_possible_copy(self.clock.monotonic())
         self.membership.own.start(self._network)
         await self._network.start(*split_address(self.settings.self_address))
         self.driver.start(self._network)
@@ -367,7 +369,7 @@ class Node:
             log.warning("unreadable_message", extra={"peer": peer, "kind": kind, "reason": str(error)})
 
     def halted(self, reason: str) -> None:
-        """Stop the duties of a leader, because the consensus has stopped for good. See also `failed`."""
+        """Stop this node's duties as leader, because the consensus has stopped for good. Also set `failed`."""
         if not isinstance(self.driver.halt_error, TooOld):
             self.failed.set()
         self.leadership.stop_duties()

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.commands import RunJob
+from peercron.core.commands import PutJob, RunJob
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import ManualTrigger
 from tests.sim.nodes.checker import check_attempts
@@ -61,3 +61,32 @@ def test_a_copy_takes_the_work_over_only_after_the_attempts_of_the_original_have
 def test_a_broken_rule_for_copies_is_noticed(name: str, kind: str) -> None:
     with MUTANTS[name].broken():
         assert kind in violations_after_a_copy()
+
+
+def writes_lost_to_a_copy_of_the_leader() -> list[str]:
+    """Start a copy of the running leader, and return the keys that were acknowledged and then lost.
+
+    One follower lacks the writes that came after the copy, and reaches the copy before the other follower does. So this
+    follower and the copy are a majority whose logs both lack these writes.
+    """
+    quiet = QuietCluster()
+    network, original, (behind, ahead) = quiet.cluster.network, quiet.leader, quiet.followers
+    twin = copy_of(original)
+    for one, other in ((original, behind), (ahead, behind), (ahead, twin)):
+        network.block(one.name, other.name)
+        network.block(other.name, one.name)
+    quiet.ask(original, write(PutJob(LONG)))
+    twin.start()
+    quiet.run(3)
+    network.heal()
+    quiet.run(STOPS_S)
+    return [key for key in (LONG.key,) if key not in quiet.api(quiet.leader).state.job_uids]
+
+
+def test_a_copy_of_the_leader_helps_to_elect_no_member_that_lacks_acknowledged_writes() -> None:
+    assert writes_lost_to_a_copy_of_the_leader() == []
+
+
+def test_a_copy_that_votes_at_once_loses_acknowledged_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("peercron.consensus.replica.COPY_S", 0)
+    assert writes_lost_to_a_copy_of_the_leader() == [LONG.key]

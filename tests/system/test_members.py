@@ -213,14 +213,20 @@ def test_a_founder_with_an_empty_disk_must_be_removed_before_it_joins_again(tmp_
         wait_for_members(cluster, **V3)
 
 
+def add_copy(cluster: Cluster, original: Node, folder: Path) -> Node:
+    """Add a node with a copy of the original's data directory. The new node is not started yet."""
+    copy = cluster.add_node(name=original.name)
+    copy.data_dir, copy.log = folder / "copy", folder / "copy.log"
+    copy.command[copy.command.index("--data-dir") + 1] = str(copy.data_dir)
+    shutil.copytree(original.data_dir, copy.data_dir)
+    return copy
+
+
 def test_of_two_nodes_with_copies_of_one_data_directory_one_stops(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         original = cluster.others(cluster.leader())[0]
         assert original.stop() == 0
-        copy = cluster.add_node(name=original.name)
-        copy.data_dir, copy.log = tmp_path / "copy", tmp_path / "copy.log"
-        copy.command[copy.command.index("--data-dir") + 1] = str(copy.data_dir)
-        shutil.copytree(original.data_dir, copy.data_dir)
+        copy = add_copy(cluster, original, tmp_path)
         original.spawn()
         copy.spawn()
         wait_for(lambda: not (original.alive and copy.alive), "one of the two nodes to stop")
@@ -231,6 +237,24 @@ def test_of_two_nodes_with_copies_of_one_data_directory_one_stops(tmp_path: Path
         wait_for_members(cluster, **V3)
         stopped.spawn()
         assert wait_until_ended(stopped) == (2, f"peercron: {stopped.data_dir} cannot be used any more: {last[10:]}")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("trial", range(4))
+def test_a_copy_of_the_running_leader_loses_no_acknowledged_write(tmp_path: Path, trial: int) -> None:
+    with cluster_in(tmp_path) as cluster:
+        original = cluster.leader()
+        nodes = list(cluster.nodes)
+        copy = add_copy(cluster, original, tmp_path)
+        with Writers([original]) as writers:
+            copy.spawn()
+            wait_for(lambda: not all(node.alive for node in (*nodes, copy)), "one of the nodes to stop")
+        assert [node.alive for node in nodes] == [node is not original for node in nodes]
+        assert wait_until_ended(original)[0] == 2
+        cluster.remove_node(original)
+        wait_for_members(cluster, **V3)
+        assert writers.acknowledged
+        assert writers.missing(cluster) == []
 
 
 @pytest.mark.slow

@@ -39,9 +39,9 @@ class CopiedData:
     def copy_one(self) -> None:
         """Start a second node from a copy of a data directory, and check that exactly one of the two stays up."""
         original = self._rng.choice(list(self._cluster.hosts.values()))
-        # Never copy the data of a running leader. The copy would lack the writes that this leader acknowledges later,
-        # and could help to elect a leader without them. Raft does not tolerate that: see "What the cluster cannot
-        # survive" in docs/recovery.md.
+        # Never copy the data of a running leader. The copy would lack the writes that this leader acknowledges later.
+        # During a partition that outlasts COPY_S, it could help to elect a leader without them. Raft does not tolerate
+        # that: see "What the cluster cannot survive" in docs/recovery.md. test_copied_data.py copies a leader.
         ways = [self._stopped, self._killed, *([] if original is self._cluster.leader() else [self._running])]
         begin = self._rng.choice(ways)
         self._cluster.note("data directory copied", original.name, begin.__name__)
