@@ -6,7 +6,7 @@ from itertools import pairwise
 
 from peercron.core.apply import ledger
 from peercron.core.apply.jobs import find
-from peercron.core.apply.runs import enqueue, live_runs
+from peercron.core.apply.runs import enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import Backfill
@@ -15,7 +15,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs import entries_of, live_runs
 
 
 def backfill(state: ClusterState, command: Backfill) -> Verdict:

@@ -15,14 +15,7 @@ from peercron.core.apply.job_locks import leave_lock_queue
 from peercron.core.apply.jobs_by_topic import index_triggers, too_many_listeners, unindex_triggers
 from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_item_runs import move_waiting_runs
-from peercron.core.apply.runs import (
-    admit,
-    cancel,
-    live_runs,
-    live_runs_and_shards,
-    overlap_obstacle,
-    update_waiting_runs,
-)
+from peercron.core.apply.runs import admit, cancel, live_runs_and_shards, overlap_obstacle, update_waiting_runs
 from peercron.core.apply.slice_mode import arrange
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -33,7 +26,7 @@ from peercron.core.model.flows import ALONE
 from peercron.core.model.jobs import Cursor, Definition, Job
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import AtTrigger, Trigger
-from peercron.core.queries.runs import find_entry, find_run
+from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import coded
 from peercron.core.validation.jobs import flaw
 

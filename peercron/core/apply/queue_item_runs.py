@@ -18,7 +18,7 @@ from peercron.core.apply.flows.lifecycle import begin_flow
 from peercron.core.apply.message_queues import DEPARTURES
 from peercron.core.apply.queue_deliveries import create_delivery, remove_item_of_run, return_items, take_from_delivery
 from peercron.core.apply.queue_mode import put_item_for_run
-from peercron.core.apply.runs import advance, begin, end, live_runs, take_turn, update_waiting_runs
+from peercron.core.apply.runs import advance, begin, end, take_turn, update_waiting_runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import TakeItem
@@ -29,6 +29,7 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.modes.queue import free_capacity
 from peercron.core.queries.queue_item_runs import posted_run, queue_index, run_to_continue, waits_in_queue
+from peercron.core.queries.runs import live_runs
 from peercron.core.reasons import coded
 
 

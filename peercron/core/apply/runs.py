@@ -49,7 +49,7 @@ from peercron.core.queries.capacity import has_room_for, node_full, room_on
 from peercron.core.queries.misfire_and_overlap import Admission, admission
 from peercron.core.queries.queue_item_runs import waits_in_queue
 from peercron.core.queries.retries import jittered_start_ms
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs import find_run, live_runs
 from peercron.core.quick_replace import replace
 from peercron.core.reasons import coded, stored, words
 
@@ -224,11 +224,6 @@ def count(state: ClusterState, run_id: str) -> None:
     """Add the run to the list of the newest runs."""
     state.recent_runs[state.run_count % RECENT_RUNS_KEPT] = run_id
     state.run_count += 1
-
-
-def live_runs(state: ClusterState, job_uid: str) -> list[Run]:
-    """Return the job's live runs in order of creation."""
-    return [state.runs[run_id] for run_id in state.live_runs.get(job_uid, ())]
 
 
 def live_runs_and_shards(state: ClusterState, job_uid: str) -> list[Run]:

@@ -19,7 +19,7 @@ from peercron.core.apply.attempts import lose_attempt
 from peercron.core.apply.flows.downstream_jobs import notify_followers
 from peercron.core.apply.locks import drop_waiters_of_member
 from peercron.core.apply.raft_configuration import begin_generation, remember_names
-from peercron.core.apply.runs import advance, cancel, live_runs
+from peercron.core.apply.runs import advance, cancel
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
@@ -32,6 +32,7 @@ from peercron.core.limits import (
 )
 from peercron.core.model.alerts import OF_JOBS, Problem
 from peercron.core.model.snapshot_restore import Stage
+from peercron.core.queries.runs import live_runs
 from peercron.core.reasons import CODES_LEVEL, coded
 from peercron.units import counted
 

@@ -65,6 +65,11 @@ def find_entry(state: ClusterState, run_id: str) -> LedgerEntry | None:
     return next((entry for entry in entries if entry.run_id == run_id), None)
 
 
+def live_runs(state: ClusterState, job_uid: str) -> list[Run]:
+    """Return the job's live runs in order of creation."""
+    return [state.runs[run_id] for run_id in state.live_runs.get(job_uid, ())]
+
+
 def runs_of(state: ClusterState, job_uid: str) -> Iterator[Run]:
     """Yield the live runs of a job, newest first. Then yield its ended runs, starting with the one that ended last.
 

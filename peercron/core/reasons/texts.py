@@ -3,6 +3,9 @@
 A placeholder can have a singular and a plural: {0:run waits|runs wait} becomes "1 run waits" or "2 runs wait".
 
 A code is never reused for something else once it is released, and its arguments keep their order.
+
+At feature level 2, the state stores whole sentences. They come from `texts_of_0_2`, or from here if that module lacks
+the code. So before you reword a sentence that level 2 can store, make sure that `texts_of_0_2` has the old one.
 """
 
 # ruff: noqa: E501 - a text stays on one line, so that it can be searched for

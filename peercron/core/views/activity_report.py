@@ -19,7 +19,7 @@ from peercron.core.model.triggers import TIMED
 from peercron.core.names import short_name
 from peercron.core.placement.eligibility import definition_for_placement, eligible
 from peercron.core.queries.packed_flows import find_flow, start_of_run
-from peercron.core.queries.runs import find_entry, find_run
+from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import words
 from peercron.core.views.capacity_shortages import due_ms
 from peercron.core.views.json_rows import instant
@@ -101,7 +101,7 @@ def trouble_lines(state: ClusterState, troubles: Iterable[Trouble]) -> Iterator[
     """Yield one line for the failed slots of each job, and one for its missed slots."""
     for trouble in troubles:
         row = trouble.newest
-        is_live = any(run.slot_ms == row.slot_ms for run in _live_runs(state, row.job_uid))
+        is_live = any(run.slot_ms == row.slot_ms for run in live_runs(state, row.job_uid))
         parts = [words(row.reason).removeprefix("missed: "), row.last_line]  # `what` already says "missed"
         why = ": ".join(part for part in parts if part) + (f" (on {row.nodes.replace(',', ', ')})" if row.nodes else "")
         for applies, note in (
@@ -124,14 +124,10 @@ def trouble_lines(state: ClusterState, troubles: Iterable[Trouble]) -> Iterator[
         )
 
 
-def _live_runs(state: ClusterState, job_uid: str) -> list[Run]:
-    return [state.runs[run_id] for run_id in state.live_runs.get(job_uid, ())]
-
-
 def _repair(state: ClusterState, trouble: Trouble) -> str:
     """Return the command that runs the job or its flow again, or that shows why the job cannot run."""
     row, definition = trouble.newest, state.jobs[trouble.newest.job_uid].definition
-    if is_leaderless(definition) or any(_lacks_node(state, run) for run in _live_runs(state, row.job_uid)[:1]):
+    if is_leaderless(definition) or any(_lacks_node(state, run) for run in live_runs(state, row.job_uid)[:1]):
         # Another run would not help: the cluster would refuse it, or no node could take it.
         return f"peercron job explain {short_name(row.job_key)}"
     if find_flow(state, row.flow) is not None and not trouble.is_missed:

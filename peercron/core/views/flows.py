@@ -10,9 +10,7 @@ from typing import Any
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import Step
-from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run
-from peercron.core.model.triggers import CronTrigger
 from peercron.core.names import short_name
 from peercron.core.queries.jobs_of_flow import awaited, steps_behind
 from peercron.core.queries.member_names_and_sessions import name_of
@@ -20,6 +18,7 @@ from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import KnownFlow, start_of_flow, start_of_run
 from peercron.core.queries.runs import attempts_of, find_entry, find_run
 from peercron.core.reasons import code_of, words
+from peercron.core.views.explain_slot import local_zone
 from peercron.core.views.json_rows import instant
 
 
@@ -62,7 +61,7 @@ def flow_view(state: ClusterState, known: KnownFlow) -> dict[str, Any]:
         "job": flow.job_key,
         "slot": flow.slot_ms,
         "scheduled_for": instant(flow.slot_ms),
-        "timezone": _timezone(job),
+        "timezone": local_zone(job),
         "state": found.value,
         "reason": reason,
         "params": dict(flow.params),
@@ -74,12 +73,6 @@ def flow_view(state: ClusterState, known: KnownFlow) -> dict[str, Any]:
         "steps": steps,
         "retry": retried_now(state, known),
     }
-
-
-def _timezone(job: Job | None) -> str:
-    """Return the time zone of the job's schedule, or UTC if there is none."""
-    trigger = job.definition.trigger if job is not None else None
-    return trigger.timezone if isinstance(trigger, CronTrigger) else "UTC"
 
 
 def _duration_ms(started_ms: int | None, ended_ms: int | None) -> int | None:
