@@ -246,5 +246,5 @@ def test_the_simulation_is_lazy() -> None:
 
 
 def test_jobs_that_the_cluster_would_refuse_are_refused() -> None:
-    with pytest.raises(ValueError, match="there is no job default/nobody"):
+    with pytest.raises(ValueError, match="job default/nobody, which does not exist"):
         site(definition(trigger=ManualTrigger(), after=("default/nobody",)))
