@@ -43,7 +43,7 @@ def _fraction_ms(digits: str, unit: str) -> int:
 
 
 def format_duration(duration_ms: int) -> str:
-    """Return a duration as text in the largest possible units. `parse_duration_ms` reads it as the same duration.
+    """Return a duration as text, with the largest unit first. `parse_duration_ms` reads it as the same duration.
 
     >>> format_duration(5_400_000)
     '1h30m'

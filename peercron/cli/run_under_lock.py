@@ -30,7 +30,8 @@ from peercron.exec_errors import explain_exec_error
 #: After SIGTERM, the command gets GRACE_SHARE of the lock's TTL to exit, but at most GRACE_S_MAX seconds.
 GRACE_S_MAX = 5.0
 GRACE_SHARE = 0.2
-#: The command must be dead SAFETY_SHARE * TTL before the lock expires, because our clock and the leader's may differ.
+#: Safety margin, as a share of the TTL. The command must be dead this long before the lock expires, because our clock
+#: and the leader's may differ.
 SAFETY_SHARE = 0.05
 #: Maximum time for which one request waits at a node. A longer --wait takes several requests.
 WAIT_S_MAX = 600.0

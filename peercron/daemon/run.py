@@ -233,10 +233,9 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
 
 
 def _failure(node: Node, *, was_stopped: bool) -> tuple[PeercronError, int] | None:
-    """Return (error, exit code) for a node that must exit. Return None if the cause is a signal or a halt.
+    """Return (error, exit code) if the node was expelled or, with --expect, found no first leader. Otherwise None.
 
-    Call this before `node.stop`, which may make the node leave its cluster. After that, the node would count as
-    expelled although nothing is wrong.
+    Call this before `node.stop`: a node that leaves its cluster while it stops would look expelled.
     """
     own = node.membership.own
     if own.expelled and node.settings.rejoin and own.expelled_code in FINAL:

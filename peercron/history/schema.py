@@ -13,8 +13,8 @@ from peercron.history.limits import CACHE_KIB
 #: Version of the tables. Raise it when the tables change. A file with another version is replaced by a new one, which
 #: gets its rows from the ledger and from other nodes.
 FORMAT: Final = 2
-#: The number of an outcome in the file is its index here. If an index changes, raise FORMAT. The last index, UNSERVED,
-#: is for slots that were skipped because the cluster could not run them. Reports count these slots as missed.
+#: The file stores each outcome as its index in this tuple. If an index changes, raise FORMAT. SKIPPED appears twice:
+#: its second index, UNSERVED, marks slots that the cluster could not run. Reports count these slots as missed.
 OUTCOMES: Final = (*(state for state in RunState if state not in LIVE_RUN_STATES), RunState.SKIPPED)
 UNSERVED: Final = len(OUTCOMES) - 1
 

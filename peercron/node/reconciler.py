@@ -61,8 +61,8 @@ SHORT_S: Final = 0.25
 #: memory usage.
 DETAILS_LEVEL: Final = 3
 #: Replaces SHORT_S while this node can take no more attempts. Until its start is reported, an attempt counts toward the
-#: limit NODE_UNSTARTED_MAX, so an early report can make room for another attempt. An HTTP or TCP call counts less
-#: toward that limit, so its delay is this value times CALLS_PER_UNSTARTED.
+#: limit NODE_UNSTARTED_MAX, so an early report can make room for another attempt. A repeatable HTTP or TCP call
+#: counts less toward that limit, so its delay is this value times CALLS_PER_UNSTARTED.
 SHORT_WITHOUT_ROOM_S: Final = 0.02
 #: After the node has reported the end of an attempt, it collects further ends for this time and reports them in one
 #: batch. This saves log entries and thus time.

@@ -109,7 +109,7 @@ class BaseScheduler:
 
     @property
     def timezone(self) -> tzinfo:
-        """The time zone of the triggers."""
+        """The default time zone of triggers."""
         return zone_named(self._zone) or UTC
 
     def start(self, paused: bool = False) -> None:

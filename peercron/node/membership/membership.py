@@ -1,4 +1,4 @@
-"""Connects the membership parts of a node: its own membership, changes by the leader, removal of dead members."""
+"""Manages this node's own membership. On the leader, it also changes the members and removes dead ones."""
 
 from __future__ import annotations
 
