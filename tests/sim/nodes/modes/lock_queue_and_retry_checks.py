@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 
+from peercron.core.limits import CLOCK_BOUND_MS
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Backoff, Require, RetryOn
 from tests.sim.nodes.checker import NEVER_STARTED, HistoryEntry
@@ -154,8 +155,9 @@ def check_after(
     mine = [line for line in lines.get(record.uid, ()) if not line.manual]
     if len(upstreams) == 1:
         caused = lines.get(upstreams[0].uid, ())
-        # Upstream slots from before the creation of this job may have ended too early to trigger it.
-        early = sum(at_s(line) <= record.definitions[0].ack_s for line in caused)
+        # Upstream slots from before the creation of this job may have ended too early to trigger it. If the
+        # leader's clock is ahead, a slot is fired before its time.
+        early = sum(at_s(line) <= record.definitions[0].ack_s + CLOCK_BOUND_MS / 1_000 for line in caused)
         if not len(caused) - early <= len(mine) <= len(caused):
             yield "after", f"{record.key}: {len(mine)} slots, but {upstreams[0].key} ended {len(caused)} times"
 
