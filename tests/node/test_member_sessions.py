@@ -135,6 +135,20 @@ async def test_an_expired_session_is_followed_by_the_next_at_once(monkeypatch: p
     at.running.cancel()
 
 
+async def test_a_new_leader_gets_a_renewal_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    at = Boot(monkeypatch)
+    at.sessions._timers = replace(PROFILES["lan"], renew_ms=10**6, stop_ms=10**7, kill_ms=2 * 10**7, lease_ms=10**8)
+    at.sessions._confirmed = True
+    renewals: list[str | None] = []
+    kernel = at.sessions._driver.replica.kernel
+    monkeypatch.setattr(at.sessions, "_renew", lambda: renewals.append(kernel.leader))
+    await until(lambda: renewals)
+    kernel.leader = "b"
+    at.sessions.after_turn()
+    await until(lambda: renewals[-1] == "b")
+    at.running.cancel()
+
+
 async def test_a_node_learns_that_the_cluster_has_refused_its_session(monkeypatch: pytest.MonkeyPatch) -> None:
     at = Boot(monkeypatch, session=2)
     at.apply(OpenSession(replace(INFO, incarnation="another"), 1))

@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
+from operator import attrgetter
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
@@ -167,6 +169,27 @@ async def test_a_node_that_could_not_leave_stays_a_member(caplog: pytest.LogCapt
     await Node._leave_cluster(node)
     assert [(record.message, record.__dict__["reason"]) for record in caplog.records] == [
         ("cluster_not_left", "nobody leads")
+    ]
+
+
+@pytest.mark.parametrize("expelled", ["", "removed"])
+async def test_only_a_member_hands_over_and_reports_before_it_closes_its_parts(expelled: str) -> None:
+    node = MagicMock(_tasks=[])
+    node.settings.timers.kill_ms, node.membership.own.expelled = 1, expelled
+    handing_over = ("leadership.hand_over", "_wait_for_short_attempts")
+    reporting = ("_reconciler.settle", "slices.settle", "sessions.leave")
+    for name in (*handing_over, *reporting, "supervisor.close", "_health.close", "driver.close", "history.close"):
+        attrgetter(name)(node).side_effect = AsyncMock()
+    await Node.stop(node)
+    called = [name for name, _, _ in node.mock_calls if "__" not in name]
+    first = ["_proposer.give_up", "leadership.stop"] if expelled else handing_over
+    assert called == [
+        *first,
+        "supervisor.close",
+        *(() if expelled else reporting),
+        *("planner.stop", "proposals.close", "_reconciler.close", "_health.close", "slices.close", "membership.close"),
+        *("_leader_requests.close", "leases.close", "sessions.close", "driver.close", "history.close"),
+        "_data_dir.close",
     ]
 
 

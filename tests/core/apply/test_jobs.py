@@ -260,6 +260,18 @@ def test_deletion_can_require_a_revision() -> None:
     done(state, DeleteJob("default/job", row.revision))
 
 
+def test_the_end_of_a_deleted_jobs_last_run_drops_histories_beyond_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ledger, "DELETED_JOBS_KEPT", 0)
+    state = cluster("a")
+    uid = put(state).uid
+    fired(state, NOW + SECOND)
+    run = only_run(state)
+    done(state, DeleteJob("default/job"))
+    assert list(state.deleted_jobs) == [uid]
+    done(state, finished(run, AttemptState.CANCELLED))
+    assert (state.deleted_jobs, state.ledger) == ({}, {})
+
+
 def test_ledgers_of_deleted_jobs_are_kept_for_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ledger, "DELETED_JOBS_KEPT", 2)
     state = cluster("a")
