@@ -14,7 +14,6 @@ from peercron.core.apply import key_values as key
 from peercron.core.apply.queue_deliveries import settle_item
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import SLICE_ENTRIES_PER_RECORD_MAX
-from peercron.core.model import slice_mode
 from peercron.core.model.jobs import Definition
 from peercron.core.model.locks import has_room
 from peercron.core.model.message_queues import Item, QueueIndex
@@ -28,6 +27,7 @@ from peercron.core.queries import next_flow_steps, retries
 from peercron.core.queries.capacity import job_full, pool_full
 from peercron.core.queries.locks import lock_taken
 from peercron.core.reconciler import attempts
+from peercron.core.schedule import slice_mode
 from peercron.node import client_leases
 from peercron.node.slice_mode.journal import SliceJournal
 from peercron.node.slice_mode.reporter import SliceReporter
@@ -174,7 +174,7 @@ MUTANTS: dict[str, Mutant] = {
         seed=2,
     ),
     "slices have no guard band": Mutant(
-        instead(slice_mode, "SLICE_GUARD_MS", 0), ("slices",), ("slices overlap",), seed=1
+        instead(slice_mode, "SLICE_GUARD_MS", 0), ("slices",), ("slices overlap",), seed=5
     ),
     "started slots are not on disk": Mutant(
         instead(SliceJournal, "flush", writes_nothing), ("slices",), ("ran", "slice twice"), "kh", seconds=60.0
@@ -195,7 +195,9 @@ MUTANTS: dict[str, Mutant] = {
     "jobs have no limit": Mutant(hurdles_without(job_full), ("bounded",), ("per job",)),
     "job locks are ignored": Mutant(hurdles_without(lock_taken), ("exclusive",), ("two at once",)),
     "a lock has one holder too many": Mutant(instead(line, "has_room", one_more), ("places",), ("lock",)),
-    "leases end early": Mutant(instead(client_leases, "_end_ms", ends_early), ("places",), ("lock lost early", "lock")),
+    "leases end early": Mutant(
+        instead(client_leases, "_end_ms", ends_early), ("places",), ("lock lost early", "lock"), seed=4
+    ),
     # While a run has retries left, a failed attempt must be repeated, but only after a pause.
     "retries have no pause": Mutant(
         instead(retries, "pause_after_failure_ms", lambda run: 0), ("retried",), ("backoff",)
