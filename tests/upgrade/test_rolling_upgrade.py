@@ -132,7 +132,7 @@ def test_a_rolling_upgrade_to_the_next_version_cannot_be_reverted(tmp_path: Path
         one.spawn()
         assert one.process is not None
         assert one.process.wait(30) == 1
-        assert "peercron: the snapshot holds a Definition of " in last_line(one)
+        assert "peercron: the snapshot holds a Definition with " in last_line(one)
         assert "which this version does not know; this node runs peercron 0." in last_line(one)
         assert "upgrade it, and it continues where it stopped" in last_line(one)
         run_next(one)
