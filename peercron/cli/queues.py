@@ -212,7 +212,10 @@ _PEEK_COLUMNS = (
 @click.argument("items", nargs=-1, type=int, metavar="[ITEM]…")
 @common()
 def ack(name: str, token: int, items: tuple[int, ...]) -> None:
-    """Acknowledge items that were received with TOKEN (default: all of them)."""
+    """Acknowledge the items that were received with TOKEN.
+
+    Without ITEMS, all of them are acknowledged.
+    """
     _settle(name, ":ack", {"token": token, "items": list(items)}, "acknowledged")
 
 
@@ -224,9 +227,9 @@ def ack(name: str, token: int, items: tuple[int, ...]) -> None:
 @click.option("--reason", help="Why the items go back. `queue peek -o wide` shows it.")
 @common()
 def nack(name: str, token: int, items: tuple[int, ...], delay: float | None, reason: str | None) -> None:
-    """Return items that were received with TOKEN to the queue (default: all of them).
+    """Return the items received with TOKEN to the queue.
 
-    After its last attempt, an item becomes a dead letter instead.
+    Without ITEMS, all of them are returned. After its last attempt, an item becomes a dead letter instead.
     """
     body = {"token": token, "items": list(items)} | _given(delay=_milliseconds(delay), reason=reason)
     _settle(name, ":nack", body, "given back")

@@ -315,7 +315,7 @@ def _change_each(names: tuple[str, ...], action: str, result: str, body: Row | N
 @named("name")
 @common()
 def failback(name: str) -> None:
-    """Mode standby: move a job back to the first healthy node in `nodes`.
+    """Move a standby job back to its first healthy node.
 
     The next run goes there, without waiting for `failback_after`.
     """
