@@ -214,7 +214,7 @@ _PEEK_COLUMNS = (
 def ack(name: str, token: int, items: tuple[int, ...]) -> None:
     """Acknowledge the items that were received with TOKEN.
 
-    Without ITEMS, all of them are acknowledged.
+    If no ITEM is given, all of them are acknowledged.
     """
     _settle(name, ":ack", {"token": token, "items": list(items)}, "acknowledged")
 
@@ -229,7 +229,7 @@ def ack(name: str, token: int, items: tuple[int, ...]) -> None:
 def nack(name: str, token: int, items: tuple[int, ...], delay: float | None, reason: str | None) -> None:
     """Return the items received with TOKEN to the queue.
 
-    Without ITEMS, all of them are returned. After its last attempt, an item becomes a dead letter instead.
+    If no ITEM is given, all of them are returned. After its last attempt, an item becomes a dead letter instead.
     """
     body = {"token": token, "items": list(items)} | _given(delay=_milliseconds(delay), reason=reason)
     _settle(name, ":nack", body, "given back")
