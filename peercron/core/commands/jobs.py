@@ -73,7 +73,7 @@ class PauseJob:
     for_ms: int = 0
     #: Why the job is paused, as free text.
     why: str = ""
-    #: Who paused the job.
+    #: Name of the caller that paused the job.
     by: str = ""
 
 

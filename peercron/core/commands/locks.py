@@ -21,7 +21,7 @@ class AcquireLock:
     namespace: str
     name: str
     claim: Claim
-    #: What to do if the lock is not free. True: wait in the queue. False: refuse the command (locked).
+    #: If the lock is not free, True lets the caller wait in the queue, and False refuses the command (locked).
     wait: bool = False
     kind: LockKind = LockKind.MUTEX
     permits: int = 1

@@ -30,7 +30,7 @@ class Guarantee(StrEnum):
 
 
 class Overlap(StrEnum):
-    """What to do if a slot is due while an earlier run of the job is still live."""
+    """Policy for a slot that is due while an earlier run of the job is still live."""
 
     FORBID = "forbid"
     ALLOW = "allow"
@@ -100,7 +100,7 @@ class Concurrency:
 
 
 class OnDisconnect(StrEnum):
-    """What a node does with its running attempts of the job when its session ends."""
+    """Policy for the running attempts of the job on a node whose session ends."""
 
     KILL = "kill"
     KEEP = "keep"

@@ -10,14 +10,14 @@ from peercron.core.model.task_kinds import EnvEntry
 
 
 class DstGap(StrEnum):
-    """What to do with a slot whose local time does not exist, because daylight saving time moves the clock forward."""
+    """Policy for a slot whose local time does not exist, because daylight saving time moves the clock forward."""
 
     RUN_AFTER = "run_after"
     SKIP = "skip"
 
 
 class DstOverlap(StrEnum):
-    """What to do with a slot whose local time occurs twice, because the clock moves back after daylight saving time."""
+    """Policy for a slot whose local time occurs twice, because the clock moves back after daylight saving time."""
 
     FIRST = "first"
     SECOND = "second"

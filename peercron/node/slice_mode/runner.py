@@ -106,7 +106,7 @@ class SliceRunner:
         self._running: dict[tuple[str, int], RunningSlot] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._reporter = SliceReporter(name, journal, submit, can_report)
-        #: What `_check_all_jobs` saw at its last call: whether the state was older than the journal, the state's
+        #: Inputs of the last `_check_all_jobs` call: whether the state was older than the journal, the state's
         #: generation, and this node's name. `after_turn` uses them to decide whether to call it again.
         self._was_behind, self._generation, self._old_name = False, -1, ""
         self._started_ms, self._settled_s = 0, float("inf")
