@@ -28,6 +28,7 @@ from peercron.http.openapi import (
     queues,
     runs,
     shared_state,
+    slice_mode,
     tokens,
 )
 from peercron.http.openapi.operation import Operation
@@ -40,6 +41,7 @@ _MODULES: Final[Mapping[str, ModuleType]] = {
     "history": history,
     "alerts": alerts,
     "health": health_checks,
+    "mode slice": slice_mode,
     "job files": jobs_toml,
     "triggers": external_triggers,
     "pools and calendars": pools_and_calendars,
