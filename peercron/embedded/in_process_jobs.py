@@ -20,9 +20,9 @@ from typing import Any, Final
 from peercron.embedded.loop_watch import Watched
 from peercron.embedded.run_output import RunOutput
 from peercron.embedded.socket_folders import SocketFolder
+from peercron.execution.constants import LINE_BYTES_MAX, OUTPUT_FILE_BYTES_MAX, TRACEBACK_CHARS_MAX
 from peercron.execution.flow_result_files import encode_result
 from peercron.execution.guardian_protocol import encode
-from peercron.execution.limits import LINE_BYTES_MAX, OUTPUT_FILE_BYTES_MAX, TRACEBACK_CHARS_MAX
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.jobs.context import RunContext
 from peercron.jobs.job_class import Job, describe_error, perform

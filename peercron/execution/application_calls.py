@@ -15,8 +15,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
+from peercron.execution.constants import LINE_BYTES_MAX
 from peercron.execution.guardian_protocol import encode
-from peercron.execution.limits import LINE_BYTES_MAX
 
 #: The environment variable through which an application passes the path of its socket to its node.
 VARIABLE: Final = "PEERCRON_APPLICATION"

@@ -12,8 +12,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from peercron.execution.constants import GUARDIAN_START_S
 from peercron.execution.guardian_protocol import LineBuffer, LineTooLong, decode, encode
-from peercron.execution.limits import GUARDIAN_START_S
 from peercron.open_files_limit import SOFT_AT_START
 
 log = logging.getLogger(__name__)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from typing import Any, NotRequired, TypedDict, cast
 
-from peercron.execution.limits import LINE_BYTES_MAX
+from peercron.execution.constants import LINE_BYTES_MAX
 
 
 class Launch(TypedDict):

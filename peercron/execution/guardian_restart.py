@@ -12,9 +12,7 @@ from typing import Any
 
 from peercron.errors import DataDirError, DiskFull
 from peercron.execution import reasons
-from peercron.execution.guardian_connection import GuardianProcess
-from peercron.execution.leftover_processes import claim_guardian_lock, take_lock
-from peercron.execution.limits import (
+from peercron.execution.constants import (
     LEFTOVER_KILL_S,
     NODE_LOCK_WAIT_S,
     PING_S,
@@ -23,6 +21,8 @@ from peercron.execution.limits import (
     RESTART_S_MAX,
     RESTART_S_MIN,
 )
+from peercron.execution.guardian_connection import GuardianProcess
+from peercron.execution.leftover_processes import claim_guardian_lock, take_lock
 from peercron.full_disk_errors import disk_full
 
 log = logging.getLogger(__name__)

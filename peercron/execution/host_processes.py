@@ -11,7 +11,7 @@ import signal
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
-from peercron.execution.limits import SWEEP_ROUNDS_MAX
+from peercron.execution.constants import SWEEP_ROUNDS_MAX
 
 _DEAD = (b"Z", b"X", b"x")
 

@@ -23,9 +23,9 @@ from peercron.clock import Clock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import HttpTask, TcpTask
 from peercron.execution import lease, reasons
+from peercron.execution.constants import CONNECT_S_MAX, REASON_CHARS_MAX, SAVE_OUTPUT_S_MAX, WAIT_S_MAX
 from peercron.execution.http_request import open_session, send_request
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
-from peercron.execution.limits import CONNECT_S_MAX, REASON_CHARS_MAX, SAVE_OUTPUT_S_MAX, WAIT_S_MAX
 from peercron.execution.output import Output, text_tail
 from peercron.execution.process_attempts import file_stem
 from peercron.execution.tcp_exchange import exchange

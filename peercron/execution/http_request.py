@@ -12,14 +12,14 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from peercron.core.model.task_kinds import HttpTask
-from peercron.execution.http_expectations import flaw_of_response
-from peercron.execution.limits import (
+from peercron.execution.constants import (
     CONNECT_S_MAX,
     HTTP_BODY_BYTES_MAX,
     HTTP_HEADER_BYTES_MAX,
     HTTP_HEADERS_MAX,
     HTTP_REDIRECTS_MAX,
 )
+from peercron.execution.http_expectations import flaw_of_response
 from peercron.execution.tcp_keepalive import keep_alive
 from peercron.tls.extra_authorities import trust_also
 

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, Protocol
 from peercron.config.settings import OUTPUT_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import Task
-from peercron.execution.limits import RUNNING_MAX
+from peercron.execution.constants import RUNNING_MAX
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,7 @@ class AttemptSpec:
     until: Until | None = None
     #: True: prepare the attempt now, and start it only after a call of `release`.
     held: bool = False
-    #: Maximum number of processes at a time. 0: `limits.PROCESSES_MAX`.
+    #: Maximum number of processes at a time. 0: `constants.PROCESSES_MAX`.
     processes_max: int = 0
     #: If the run is a step of a flow: the results of the earlier steps, as a JSON object. None: the run is not part of
     #: a flow. Then the node also discards the run's own result, because no later step needs it.

@@ -18,9 +18,9 @@ from pathlib import Path
 
 from peercron.errors import DataDirError
 from peercron.execution.attempt_records import MARK_VARIABLE, AttemptRecord, boot_id, find_by_identity, read_record
+from peercron.execution.constants import LEFTOVER_GRACE_S_MAX, LEFTOVER_KILL_S, SWEEP_S_MIN
 from peercron.execution.host_processes import Process, descendants_in, process_table, send_signal_to_all
 from peercron.execution.lease import now
-from peercron.execution.limits import LEFTOVER_GRACE_S_MAX, LEFTOVER_KILL_S, SWEEP_S_MIN
 from peercron.execution.termination import KillBackoff
 
 LOCK_NAME = "guardian.lock"

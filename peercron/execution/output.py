@@ -11,7 +11,7 @@ import os
 import re
 
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
-from peercron.execution.limits import OUTPUT_END_BYTES_MAX, OUTPUT_HEAD_BYTES_MAX
+from peercron.execution.constants import OUTPUT_END_BYTES_MAX, OUTPUT_HEAD_BYTES_MAX
 
 #: If a tail is only part of the output, it begins with this line, which says how many earlier bytes are missing.
 _CUT_LINE = "... {} bytes before this ...\n"

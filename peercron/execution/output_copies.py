@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from peercron.core.model.runs import Run
-from peercron.execution.limits import OUTPUT_FILE_BYTES_MAX, OUTPUT_FILES_MAX
+from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX, OUTPUT_FILES_MAX
 from peercron.execution.output_retention import prune
 from peercron.execution.process_attempts import file_stem
 

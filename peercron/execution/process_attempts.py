@@ -18,10 +18,10 @@ from peercron.clock import Clock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import Background, ClassTask, CommandTask
 from peercron.execution import reasons
+from peercron.execution.constants import LINE_BYTES_MAX, PROCESSES_MAX
 from peercron.execution.guardian_protocol import Launch, encode
 from peercron.execution.guardian_restart import GuardianRestarter
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig
-from peercron.execution.limits import LINE_BYTES_MAX, PROCESSES_MAX
 from peercron.execution.worker_pool import WorkerPool
 
 log = logging.getLogger(__name__)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from peercron.execution.limits import PROCESS_NAMES_MAX
+from peercron.execution.constants import PROCESS_NAMES_MAX
 
 DEADLINE_PASSED: Final = "its deadline passed"
 GUARDIAN_DIED: Final = "the guardian of the node died"

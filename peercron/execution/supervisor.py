@@ -13,13 +13,13 @@ from peercron.clock import Clock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, TcpTask
 from peercron.execution import reasons
-from peercron.execution.http_and_tcp_attempts import HttpAttempts
-from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule
-from peercron.execution.limits import (
+from peercron.execution.constants import (
     ENDED_REMEMBERED_MAX,
     OUTPUT_FILES_MAX,
     OUTPUT_PRUNE_EVERY,
 )
+from peercron.execution.http_and_tcp_attempts import HttpAttempts
+from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule
 from peercron.execution.output_retention import prune
 from peercron.execution.process_attempts import CommandAttempts, file_stem
 from peercron.text_decoding import without_surrogates

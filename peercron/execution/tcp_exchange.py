@@ -9,7 +9,7 @@ import termios
 from typing import Final, NamedTuple
 
 from peercron.core.model.task_kinds import TcpTask
-from peercron.execution.limits import CONNECT_S_MAX, TCP_ANSWER_BYTES_MAX, TCP_ANSWER_S_MAX
+from peercron.execution.constants import CONNECT_S_MAX, TCP_ANSWER_BYTES_MAX, TCP_ANSWER_S_MAX
 from peercron.execution.tcp_keepalive import keep_alive
 
 #: Pause between two checks whether the peer has received all data.

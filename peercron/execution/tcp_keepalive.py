@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 
-from peercron.execution.limits import KEEPALIVE_IDLE_S, KEEPALIVE_INTERVAL_S, KEEPALIVE_PROBES
+from peercron.execution.constants import KEEPALIVE_IDLE_S, KEEPALIVE_INTERVAL_S, KEEPALIVE_PROBES
 
 
 def keep_alive(connection: socket.socket) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import signal
 
+from peercron.execution.constants import SWEEP_S_MAX, SWEEP_S_MIN
 from peercron.execution.host_processes import descendants, kill_descendants, send_signal_to_all
-from peercron.execution.limits import SWEEP_S_MAX, SWEEP_S_MIN
 
 
 class KillBackoff:

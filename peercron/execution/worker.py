@@ -26,9 +26,9 @@ from typing import Any, NoReturn
 
 from peercron.errors import ConfigError
 from peercron.execution import linux
+from peercron.execution.constants import IMPORT_BYTES_MAX, TRACEBACK_CHARS_MAX
 from peercron.execution.flow_result_files import encode_result
 from peercron.execution.guardian_protocol import encode
-from peercron.execution.limits import IMPORT_BYTES_MAX, TRACEBACK_CHARS_MAX
 from peercron.jobs import class_loader
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.jobs.job_class import Job, describe_error, perform

@@ -20,9 +20,7 @@ from typing import Any, Final, cast
 
 from peercron.core.model.task_kinds import ClassTask
 from peercron.execution.application_calls import VARIABLE as APPLICATION
-from peercron.execution.guardian_protocol import Launch
-from peercron.execution.interfaces import AttemptSpec, ExecutionConfig, ImportedModule
-from peercron.execution.limits import (
+from peercron.execution.constants import (
     IMPORT_PAUSE_S,
     IMPORT_S_MAX,
     PROCESSES_MAX,
@@ -31,6 +29,8 @@ from peercron.execution.limits import (
     WORKER_PAUSE_S_MIN,
     WORKERS_WAITING,
 )
+from peercron.execution.guardian_protocol import Launch
+from peercron.execution.interfaces import AttemptSpec, ExecutionConfig, ImportedModule
 
 log = logging.getLogger(__name__)
 

@@ -15,8 +15,8 @@ from peercron.consensus.journal import TAIL_ENTRIES_MAX
 from peercron.consensus.snapshotter import SNAPSHOT_JOURNAL_BYTES
 from peercron.consensus.transport import Listener, PeerAdmission, Transport
 from peercron.data_dir import DataDir, Identity
+from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, Executor
-from peercron.execution.limits import RUNNING_MAX, RUNNING_MAX_MAX
 from peercron.execution.supervisor import Supervisor
 from peercron.history.history_file import HistoryFile, Retention
 from peercron.probes.schedule import ProberProtocol

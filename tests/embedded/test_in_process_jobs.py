@@ -23,8 +23,8 @@ from peercron.embedded import in_process_jobs as application_jobs
 from peercron.embedded.in_process_jobs import InProcessCalls
 from peercron.embedded.run_output import RunOutput, _LogHandler
 from peercron.execution.application_calls import NOT_CANCELLED, VARIABLE
+from peercron.execution.constants import LINE_BYTES_MAX
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig
-from peercron.execution.limits import LINE_BYTES_MAX
 from peercron.execution.supervisor import Supervisor
 from tests.embedded import in_process_jobs
 from tests.execution.test_job_classes import JobClassHarness

@@ -13,7 +13,7 @@ import pytest
 from peercron.clock import SystemClock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
-from peercron.execution import limits
+from peercron.execution import constants
 from peercron.execution.interfaces import Until
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until
@@ -178,7 +178,7 @@ async def test_without_a_lease_nothing_starts(node: Harness) -> None:
 
 
 async def test_a_task_that_is_too_large_fails_with_that_reason(node: Harness) -> None:
-    result = await node.run(CommandTask(argv=("true", "x" * limits.LINE_BYTES_MAX)))
+    result = await node.run(CommandTask(argv=("true", "x" * constants.LINE_BYTES_MAX)))
     assert result.outcome is AttemptState.FAILED
     assert "larger than" in result.reason
     assert (await node.run("true")).outcome is AttemptState.SUCCEEDED

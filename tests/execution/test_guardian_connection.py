@@ -13,8 +13,8 @@ import pytest
 
 import peercron
 from peercron.execution import guardian_connection, guardian_protocol
+from peercron.execution.constants import GUARDIAN_START_S
 from peercron.execution.guardian_connection import GuardianProcess
-from peercron.execution.limits import GUARDIAN_START_S
 from peercron.open_files_limit import SOFT_AT_START
 from tests.manual_time_loop import call_at_once, run_in_manual_time
 

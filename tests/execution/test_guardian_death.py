@@ -19,11 +19,11 @@ import pytest
 from peercron.clock import SystemClock
 from peercron.core.model.runs import AttemptState
 from peercron.execution import guardian_connection, guardian_restart, leftover_processes
+from peercron.execution.constants import LEFTOVER_KILL_S, LINE_BYTES_MAX, RESTART_S_MAX, RESTART_S_MIN, RUNNING_MAX_MAX
 from peercron.execution.guardian import guardian as guardians
 from peercron.execution.guardian_protocol import Launch, LineBuffer, decode, encode
 from peercron.execution.host_processes import _children, find_process
 from peercron.execution.lease import Lease
-from peercron.execution.limits import LEFTOVER_KILL_S, LINE_BYTES_MAX, RESTART_S_MAX, RESTART_S_MIN, RUNNING_MAX_MAX
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until

@@ -13,8 +13,7 @@ import pytest
 
 from peercron.errors import DataDirError, DiskFull
 from peercron.execution import guardian_restart
-from peercron.execution.guardian_restart import GuardianNotStarted, GuardianRestarter
-from peercron.execution.limits import (
+from peercron.execution.constants import (
     LEFTOVER_KILL_S,
     PING_S,
     PINGS_UNANSWERED_MAX,
@@ -22,6 +21,7 @@ from peercron.execution.limits import (
     RESTART_S_MAX,
     RESTART_S_MIN,
 )
+from peercron.execution.guardian_restart import GuardianNotStarted, GuardianRestarter
 from tests.manual_time_loop import call_at_once, run_in_manual_time
 
 #: A guardian that gets a message at second 0 and never answers is killed at this second.

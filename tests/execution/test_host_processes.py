@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from peercron.execution import host_processes
+from peercron.execution.constants import SWEEP_ROUNDS_MAX
 from peercron.execution.host_processes import (
     Process,
     descendants,
@@ -23,7 +24,6 @@ from peercron.execution.host_processes import (
     process_table,
     send_signal,
 )
-from peercron.execution.limits import SWEEP_ROUNDS_MAX
 from tests.polling import until
 
 

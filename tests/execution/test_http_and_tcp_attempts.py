@@ -25,8 +25,8 @@ from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import HttpTask
 from peercron.execution import http_request, lease
+from peercron.execution.constants import HTTP_BODY_BYTES_MAX, HTTP_REDIRECTS_MAX
 from peercron.execution.interfaces import Until
-from peercron.execution.limits import HTTP_BODY_BYTES_MAX, HTTP_REDIRECTS_MAX
 from tests.execution.conftest import Harness
 from tests.local_server import serving
 from tests.polling import until

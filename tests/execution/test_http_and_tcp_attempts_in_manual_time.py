@@ -15,9 +15,9 @@ from peercron.clock import ManualClock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import TcpTask
 from peercron.execution import http_and_tcp_attempts
+from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX
 from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, Until
-from peercron.execution.limits import OUTPUT_FILE_BYTES_MAX
 from peercron.execution.tcp_exchange import Exchange
 from tests.manual_time_loop import call_at_once, run_in_manual_time
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from peercron.core.model.task_kinds import HttpTask
+from peercron.execution.constants import HTTP_BODY_BYTES_MAX
 from peercron.execution.http_request import NOT_READ, Response, _read_response
-from peercron.execution.limits import HTTP_BODY_BYTES_MAX
 
 
 def response(body: bytes = b"", *, status: int = 200, reason: str | None = "OK", ends: bool = True, length: Any) -> Any:

@@ -15,9 +15,9 @@ import pytest
 from peercron.clock import SystemClock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask, EnvEntry, SecretSource
+from peercron.execution.constants import WORKERS_WAITING
 from peercron.execution.host_processes import Process, descendants_in, find_process, process_table
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, ImportedModule
-from peercron.execution.limits import WORKERS_WAITING
 from peercron.execution.supervisor import Supervisor
 from peercron.execution.worker import NICE, OOM_SCORE
 from tests.execution.conftest import Harness, is_dead

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from peercron.errors import DataDirError
-from peercron.execution import attempt_records, leftover_processes, limits
+from peercron.execution import attempt_records, constants, leftover_processes
 from peercron.execution.attempt_records import AttemptRecord
 from peercron.execution.host_processes import Process, find_process
 from tests.execution.conftest import Harness, is_dead
@@ -204,7 +204,7 @@ def test_the_longest_grace_period_of_the_earlier_attempts_counts(attempts: Path)
 def test_the_grace_period_of_an_earlier_boot_is_limited(attempts: Path) -> None:
     path = attempts / "m.json"
     attempt_records.write_record(str(path), AttemptRecord("m", "b", (0, 0), (0, 0), grace_s=10_000.0))
-    assert leftover_processes._grace_s(attempts.parent) == limits.LEFTOVER_GRACE_S_MAX
+    assert leftover_processes._grace_s(attempts.parent) == constants.LEFTOVER_GRACE_S_MAX
 
 
 # The tests below start no processes.
@@ -284,7 +284,7 @@ def test_a_process_that_cannot_be_killed_is_named_after_a_while(
     with pytest.raises(DataDirError, match=r"processes of an earlier start cannot be killed: 7$"):
         leftover_processes.kill_recorded(attempts)
     assert kills_s[:4] == [0.0, 0.02, 0.06, 0.14]
-    assert limits.LEFTOVER_KILL_S < kills_s[-1] <= limits.LEFTOVER_KILL_S + limits.SWEEP_S_MAX
+    assert constants.LEFTOVER_KILL_S < kills_s[-1] <= constants.LEFTOVER_KILL_S + constants.SWEEP_S_MAX
     assert path.exists()
 
 

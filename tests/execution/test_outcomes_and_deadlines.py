@@ -14,6 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from peercron.execution import lease
+from peercron.execution.constants import LINE_BYTES_MAX, REASON_CHARS_MAX, SWEEP_S_MAX, SWEEP_S_MIN
 from peercron.execution.guardian.attempt import (
     CANCELLED,
     LOST,
@@ -25,7 +26,6 @@ from peercron.execution.guardian.attempt import (
 )
 from peercron.execution.guardian_protocol import Launch, LineBuffer, LineTooLong
 from peercron.execution.lease import Deadlines, Lease
-from peercron.execution.limits import LINE_BYTES_MAX, REASON_CHARS_MAX, SWEEP_S_MAX, SWEEP_S_MIN
 from peercron.execution.process_attempts import file_stem
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.shepherd import Shepherd, ShepherdContext

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.execution import supervisor
-from peercron.execution.limits import (
+from peercron.execution.constants import (
     OUTPUT_END_BYTES_MAX,
     OUTPUT_FILE_BYTES_MAX,
     OUTPUT_GAP_LINE_BYTES_MAX,

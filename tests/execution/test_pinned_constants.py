@@ -9,9 +9,9 @@ import pytest
 from peercron.execution import (
     application_calls,
     cgroups,
+    constants,
     flow_result_files,
     http_request,
-    limits,
     output,
     output_copies,
     output_search,
@@ -23,7 +23,7 @@ from peercron.execution.shepherd import command_start, shepherd
 KIB, MIB = 1 << 10, 1 << 20
 
 LIMITS: dict[ModuleType, dict[str, object]] = {
-    limits: {
+    constants: {
         "RUNNING_MAX": 512,
         "RUNNING_MAX_MAX": 8_192,
         "PROCESSES_MAX": 1_024,

@@ -10,8 +10,8 @@ import pytest
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import Background, ClassTask, CommandTask, EnvEntry, SecretSource
 from peercron.execution import process_attempts
+from peercron.execution.constants import WORKERS_WAITING
 from peercron.execution.interfaces import AttemptResult, Until
-from peercron.execution.limits import WORKERS_WAITING
 from tests.execution.fake_guardian import WALL_MS, NodeWithFakeGuardian, turn
 
 COMMAND = CommandTask(argv=("true",))

@@ -13,11 +13,11 @@ import pytest
 
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
+from peercron.execution.constants import IDLE_SHEPHERD_S, IDLE_SHEPHERDS_MAX
 from peercron.execution.cpu_time_slice import SHORT_NS
 from peercron.execution.guardian.shepherds import ShepherdProcess, Shepherds
 from peercron.execution.host_processes import find_process
 from peercron.execution.lease import Lease
-from peercron.execution.limits import IDLE_SHEPHERD_S, IDLE_SHEPHERDS_MAX
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from tests.execution.conftest import Harness, is_dead, until
 

@@ -11,8 +11,8 @@ import pytest
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask, TcpTask
 from peercron.execution import supervisor as supervisors
+from peercron.execution.constants import WORKERS_WAITING
 from peercron.execution.interfaces import AttemptResult
-from peercron.execution.limits import WORKERS_WAITING
 from tests.execution.fake_guardian import WALL_MS, NodeWithFakeGuardian, turn
 
 COMMAND = CommandTask(argv=("true",))

@@ -14,9 +14,9 @@ from peercron.clock import SystemClock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import TcpTask
 from peercron.execution import tcp_exchange
+from peercron.execution.constants import TCP_ANSWER_BYTES_MAX
 from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
-from peercron.execution.limits import TCP_ANSWER_BYTES_MAX
 from peercron.execution.tcp_exchange import exchange
 from tests.manual_time_loop import run_in_manual_time
 

@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from peercron.execution import termination
-from peercron.execution.limits import SWEEP_S_MIN
+from peercron.execution.constants import SWEEP_S_MIN
 from peercron.execution.termination import Termination
 
 

@@ -15,9 +15,7 @@ from typing import Any
 import pytest
 
 from peercron.core.model.task_kinds import ClassTask
-from peercron.execution.guardian_protocol import Launch
-from peercron.execution.interfaces import AttemptSpec, ExecutionConfig, ImportedModule
-from peercron.execution.limits import (
+from peercron.execution.constants import (
     IMPORT_PAUSE_S,
     IMPORT_S_MAX,
     WORKER_MODULES_MAX,
@@ -25,6 +23,8 @@ from peercron.execution.limits import (
     WORKER_PAUSE_S_MIN,
     WORKERS_WAITING,
 )
+from peercron.execution.guardian_protocol import Launch
+from peercron.execution.interfaces import AttemptSpec, ExecutionConfig, ImportedModule
 from peercron.execution.worker_pool import WorkerPool, _import_environment, _search_path
 from tests.manual_time_loop import call_at_once, run_in_manual_time
 

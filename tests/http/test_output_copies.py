@@ -19,7 +19,7 @@ from peercron.core.commands import ExpireSession, OpenSession
 from peercron.core.limits import RUNS_KEPT_PER_JOB
 from peercron.core.model.members import Role
 from peercron.core.queries.runs import find_run
-from peercron.execution.limits import OUTPUT_FILE_BYTES_MAX
+from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX
 from peercron.execution.output import text_tail
 from peercron.execution.process_attempts import file_stem
 from peercron.http.background import output_mailer

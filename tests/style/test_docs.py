@@ -24,7 +24,7 @@ import pytest
 from peercron.cli.root import cli
 from peercron.config import settings
 from peercron.core import limits
-from peercron.execution import limits as execution_limits
+from peercron.execution import constants as execution_limits
 from peercron.http.app import BODY_BYTES_MAX
 from peercron.jobspec import read_document
 from peercron.jobspec.schema import DOCUMENT_KEYS, JobTable, Table

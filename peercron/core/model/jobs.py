@@ -93,7 +93,7 @@ class Definition:
     include: tuple[str, ...] = ()
     #: Names of calendars. Slots never run on days that are in one of these calendars.
     exclude: tuple[str, ...] = ()
-    #: Maximum number of processes of an attempt at a time. 0: `execution.limits.PROCESSES_MAX`.
+    #: Maximum number of processes of an attempt at a time. 0: `execution.constants.PROCESSES_MAX`.
     processes_max: int = 0
     #: Default parameters of each run.
     params: tuple[tuple[str, str], ...] = ()

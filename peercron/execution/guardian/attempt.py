@@ -10,9 +10,9 @@ from typing import Any, NamedTuple
 
 from peercron.clock import SystemClock
 from peercron.execution import reasons
+from peercron.execution.constants import REASON_CHARS_MAX
 from peercron.execution.guardian_protocol import Ended, Launch
 from peercron.execution.lease import Deadlines, attempt_deadlines, from_monotonic
-from peercron.execution.limits import REASON_CHARS_MAX
 from peercron.execution.termination import KillBackoff
 
 SUCCEEDED, FAILED, TIMED_OUT, CANCELLED, LOST = "succeeded", "failed", "timed_out", "cancelled", "lost"

@@ -21,6 +21,14 @@ from collections import deque
 from typing import Any
 
 from peercron.execution import guardian_protocol, reasons
+from peercron.execution.constants import (
+    BACKGROUND_MAX,
+    MESSAGES_PER_TURN_MAX,
+    REPORT_BYTES_MAX,
+    REPORT_WAIT_S,
+    RUNNING_MAX_MAX,
+    WAIT_S_MAX,
+)
 from peercron.execution.guardian import attempt as results
 from peercron.execution.guardian.attempt import (
     CANCELLED,
@@ -44,14 +52,6 @@ from peercron.execution.host_processes import (
 )
 from peercron.execution.ipc_socket import LineSocket
 from peercron.execution.lease import attempt_deadlines, from_monotonic, now
-from peercron.execution.limits import (
-    BACKGROUND_MAX,
-    MESSAGES_PER_TURN_MAX,
-    REPORT_BYTES_MAX,
-    REPORT_WAIT_S,
-    RUNNING_MAX_MAX,
-    WAIT_S_MAX,
-)
 from peercron.execution.shepherd.guardian_context import GuardianContext
 
 

@@ -14,9 +14,9 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable
 
+from peercron.execution.constants import PROCESS_COUNT_S, TASK_COUNT_S
 from peercron.execution.guardian.attempt import Attempt
 from peercron.execution.host_processes import Process, descendants_in, process_table, task_count
-from peercron.execution.limits import PROCESS_COUNT_S, TASK_COUNT_S
 
 
 class ProcessLimit:

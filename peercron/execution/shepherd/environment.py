@@ -11,7 +11,7 @@ import os
 import pwd
 from collections.abc import Iterable, Mapping
 
-from peercron.execution.limits import SECRET_BYTES_MAX
+from peercron.execution.constants import SECRET_BYTES_MAX
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _INHERITED = ("PATH", "LANG", "LANGUAGE", "TZ")

@@ -8,9 +8,9 @@ from contextlib import suppress
 
 from peercron.execution import memory_usage
 from peercron.execution.cgroups import MemoryGroup
+from peercron.execution.constants import MEMORY_COUNT_S, MEMORY_COUNT_SHARE
 from peercron.execution.host_processes import descendants
 from peercron.execution.lease import now
-from peercron.execution.limits import MEMORY_COUNT_S, MEMORY_COUNT_SHARE
 
 
 class MemoryLimit:

@@ -20,18 +20,18 @@ from typing import Any, NamedTuple
 from peercron.clock import SystemClock
 from peercron.execution import host_processes, linux, reasons
 from peercron.execution.attempt_records import AttemptRecord, identity_of, write_record
-from peercron.execution.death_signal import DeathSignal
-from peercron.execution.flow_result_files import StepResult
-from peercron.execution.guardian_protocol import Launch, decode
-from peercron.execution.ipc_socket import LineSocket
-from peercron.execution.lease import attempt_deadlines, now
-from peercron.execution.limits import (
+from peercron.execution.constants import (
     ASSIGNMENT_BYTES_MAX,
     LEFT_BEHIND_S,
     OUTPUT_CHUNK_BYTES,
     REASON_CHARS_MAX,
     START_REPORT_S,
 )
+from peercron.execution.death_signal import DeathSignal
+from peercron.execution.flow_result_files import StepResult
+from peercron.execution.guardian_protocol import Launch, decode
+from peercron.execution.ipc_socket import LineSocket
+from peercron.execution.lease import attempt_deadlines, now
 from peercron.execution.output import Output
 from peercron.execution.shepherd.command_start import NOT_STARTED, ChildPipes, explain_exit, run_command
 from peercron.execution.shepherd.environment import Unresolved, resolve

@@ -10,7 +10,7 @@ import os
 import selectors
 
 from peercron.execution import host_processes, linux
-from peercron.execution.limits import OUTPUT_CHUNK_BYTES
+from peercron.execution.constants import OUTPUT_CHUNK_BYTES
 
 
 def stay_with_background(output: int) -> None:

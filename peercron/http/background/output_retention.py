@@ -13,7 +13,7 @@ from aiohttp import web
 
 from peercron.clock import Clock
 from peercron.core.model.policies import KEEP_AS_NODE, Keep
-from peercron.execution.limits import OUTPUT_FILES_MAX
+from peercron.execution.constants import OUTPUT_FILES_MAX
 from peercron.execution.output_retention import prune, remove_expired
 from peercron.execution.output_search import attempt_of
 from peercron.http.background.periodic_loop import repeating

@@ -7,7 +7,7 @@ import asyncio
 from aiohttp import web
 
 from peercron.core.model.tokens import Scope
-from peercron.execution.limits import OUTPUT_FILE_BYTES_MAX
+from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import OUTPUT_COPIES
 from peercron.http.request_parameters import Route

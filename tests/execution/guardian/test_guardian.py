@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX, RESULT_BYTES_MAX
+from peercron.execution.constants import IDLE_SHEPHERD_S, TASK_COUNT_S
 from peercron.execution.guardian import guardian as guardians
 from peercron.execution.host_processes import Process
-from peercron.execution.limits import IDLE_SHEPHERD_S, TASK_COUNT_S
 from tests.execution.guardian.guardian_in_manual_time import SUCCESS, WALL_MS, GuardianInManualTime, launch
 
 #: The report of a shepherd that had to end its attempt.

@@ -13,11 +13,11 @@ from hypothesis import strategies as st
 
 from peercron.core.model.runs import AttemptState
 from peercron.execution import host_processes
+from peercron.execution.constants import PROCESS_COUNT_S, TASK_COUNT_S
 from peercron.execution.guardian.attempt import CANCELLED, Attempt, ForcedEnd
 from peercron.execution.guardian.process_limit import ProcessLimit
 from peercron.execution.guardian_protocol import Launch
 from peercron.execution.host_processes import Process, process_table
-from peercron.execution.limits import PROCESS_COUNT_S, TASK_COUNT_S
 from tests.execution.conftest import Harness
 from tests.execution.test_job_classes import JobClassHarness
 

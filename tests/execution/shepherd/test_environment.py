@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from peercron.execution.limits import SECRET_BYTES_MAX
+from peercron.execution.constants import SECRET_BYTES_MAX
 from peercron.execution.shepherd.environment import Unresolved, base_environment, inherited_variables, resolve
 
 NODE = {"A": "1", "CREDENTIALS_DIRECTORY": "/nowhere"}

@@ -10,7 +10,7 @@ import pytest
 
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
-from peercron.execution.limits import MEMORY_COUNT_S, MEMORY_COUNT_SHARE
+from peercron.execution.constants import MEMORY_COUNT_S, MEMORY_COUNT_SHARE
 from peercron.execution.shepherd import memory_limit
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from tests.execution.conftest import Harness

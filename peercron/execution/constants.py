@@ -1,4 +1,4 @@
-"""The limits of execution. Relations between them are asserted at the end."""
+"""The sizes, timeouts and intervals that all of execution uses. Relations between them are asserted at the end."""
 
 from __future__ import annotations
 
