@@ -1,9 +1,10 @@
-"""Health: the results of the jobs' health checks."""
+"""Health: the results of the jobs' health checks, and the slots that one node runs in mode slice."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from peercron.http.openapi import slice_mode
 from peercron.http.openapi.field_types import Instant, JsonObject, Key
 from peercron.http.openapi.operation import Operation
 
@@ -44,4 +45,6 @@ class HealthList(JsonObject):
 
 OPERATIONS: Final = {
     "GET /v1/health": Operation("listHealth", {200: HealthList}, extra_errors=frozenset({404})),
+    # Generated clients group their methods by tag, so this route keeps the tag that it has in release 0.2.0.
+    **slice_mode.OPERATIONS,
 }

@@ -28,7 +28,6 @@ from peercron.http.openapi import (
     queues,
     runs,
     shared_state,
-    slice_mode,
     tokens,
 )
 from peercron.http.openapi.operation import Operation
@@ -41,7 +40,6 @@ _MODULES: Final[Mapping[str, ModuleType]] = {
     "history": history,
     "alerts": alerts,
     "health": health_checks,
-    "mode slice": slice_mode,
     "job files": jobs_toml,
     "triggers": external_triggers,
     "pools and calendars": pools_and_calendars,
