@@ -91,8 +91,8 @@ class ClusterState:
     level: int = 1
     #: Index at which the members last changed. This covers the Raft configuration, sessions and draining.
     roster_revision: int = 0
-    #: Member id -> `Proposal.seq` -> result, in the member's last session. Retries get the result from here, even after
-    #: the session has expired.
+    #: Member id -> `Proposal.seq` -> result, for the member's last session. A repeated proposal gets its result from
+    #: here, even after the session has expired.
     results: dict[str, dict[int, Verdict]] = field(default_factory=dict)
     #: Member id -> the lowest `Proposal.seq` that the member can still retry. Results with lower numbers are dropped.
     floors: dict[str, int] = field(default_factory=dict)
@@ -195,8 +195,8 @@ class ClusterState:
     lock_waiters: dict[str, dict[int, Waiter]] = field(default_factory=dict)
     #: Lock -> request id (`Claim.request`) -> id of the request's grant or waiter. Lost grants are not included.
     lock_requests: dict[str, dict[str, int]] = field(default_factory=dict)
-    #: The locks that each owner or run holds or waits for: `Claim.owner_or_run` -> grant id or waiter id -> lock. Lost
-    #: grants are not included.
+    #: Owner (`Claim.owner_or_run`) -> id of a grant or waiter -> lock that the owner holds or waits for. Lost grants
+    #: are not included.
     lock_owners: dict[str, dict[int, str]] = field(default_factory=dict)
     #: Number of waiters of all locks.
     lock_waiting: int = 0
@@ -207,7 +207,7 @@ class ClusterState:
     #: Member id -> Python classes that the member has reported as missing since its session began (absent: none). See
     #: `placement.missing_job_classes`.
     lacking: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    #: Index of the last result that was dropped from `answers`. All later results are still stored there.
+    #: Index of the last command whose result was dropped from `answers`. All later results are still stored there.
     answers_floor: int = 0
     #: SHA-256 of an access token -> its name, scopes and lifetime. Empty: requests need no token.
     tokens: dict[bytes, Token] = field(default_factory=dict)

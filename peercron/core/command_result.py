@@ -32,8 +32,9 @@ class Refusal(StrEnum):
 @quick_init
 @dataclass(frozen=True, slots=True)
 class Done:
-    """The command was applied. `index` is the command's index in the state, `value` its result: a name, an id, a
-    revision or a count.
+    """The command was applied.
+
+    `index` is the command's index in the state. `value` is the result: a name, an id, a revision or a count.
     """
 
     index: int

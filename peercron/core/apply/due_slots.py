@@ -22,8 +22,8 @@ from peercron.core.reasons import coded
 
 NO_LEADER = coded("no_leader")
 #: If very many slots are due at once, the older ones share one ledger entry. If they fell into a pause, the entry
-#: names what was paused: the job or the cluster. From this feature level on, it names the pause at the time of the
-#: slots. At older levels, it names the pause at the time when the entry is written.
+#: says whether the job or the cluster was paused. From this feature level on, that refers to the time when the slots
+#: were due. At older levels, it refers to the time when the entry is written.
 PAUSES_LEVEL = 3
 
 
@@ -81,8 +81,8 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
             _record(state, job, slot_ms, *_outcome_without_run(command, slot_ms, why))
     chosen = [slot_ms for slot_ms, why in zip(due, missed, strict=True) if not why]
     if due and not (chosen or cursor.gap_fired or command.later) and due[-1] <= command.leaderless_through_ms:
-        # The cluster had no leader when these slots were due, so the ledger records them as skipped. The misfire policy
-        # allowed no late run for any of them, so open a problem to tell people that the job has not run.
+        # These slots were skipped: the cluster had no leader when they were due, and the misfire policy allowed no late
+        # run. Open a problem to tell people that the job has not run.
         run_id = ledger.run_id_of_slot(job.uid, due[-1])
         note_missed_slot(state, job.uid, run_id, _outcome_without_run(command, due[-1], missed[-1])[1])
     state.cursors[job.uid] = _moved(cursor, command, walked=len(due), fired=len(chosen))
@@ -116,8 +116,8 @@ def _decide_unlisted_slots(state: ClusterState, job: Job, command: Fire, own_end
     why: str
     is_own = last_ms <= own_ends_ms
     if state.level < PAUSES_LEVEL:
-        # Members of release 0.2.0 look at what is paused now, not at what was paused when the slot was due. All members
-        # must record the same reason.
+        # All members must record the same reason, so do what release 0.2.0 does: look at what is paused now, not at
+        # what was paused when the slot was due.
         is_own = job.paused or not state.paused
     outcome, why = RunState.SKIPPED, ledger.PAUSED if is_own else ledger.CLUSTER_PAUSED
     if last_ms > pause_ends_ms:

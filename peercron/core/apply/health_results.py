@@ -43,9 +43,7 @@ def drop_results_of_session(state: ClusterState, member_id: str) -> None:
 
 
 def drop_passing_results_of_member(state: ClusterState, member_id: str) -> None:
-    """After a member has restarted, drop results that it reported about itself.
-
-    This drops the results of passing health checks, and all results of trigger probes.
+    """After a member has restarted, drop the passing results of its self-checks, and all results of its trigger probes.
 
     The member's services may not be running again yet, so it must pass its health checks again. Failed checks stay
     failed until the member reports a new result, so that the member does not count as healthy too early.

@@ -20,8 +20,9 @@ def answer_once(state: ClusterState, once: Once | None, apply_command: Callable[
 
     Refusals are stored as well.
 
-    `once.since` is the newest index that the client had seen before it first sent the request. If a result newer than
-    that index has been dropped, the request may already have been applied. It is then refused with `Refusal.UNKNOWN`.
+    Old results are dropped, so a request without a stored result may still have been applied. `once.since` is the
+    newest index that the client had seen before it first sent the request. If any result after that index has been
+    dropped, the request is refused with `Refusal.UNKNOWN`.
     """
     if once is None or state.level < LEVEL:
         return apply_command()

@@ -293,8 +293,8 @@ def _set_paused(state: ClusterState, job: Job, paused: bool) -> None:
         job, paused=paused, updated_ms=state.now_ms, pause_end_ms=0, pause_note="", paused_by=""
     )
     if not paused:
-        # Slots up to the end of the pause are skipped, even if they are decided later. The pause ends now, or at its
-        # planned end if that is earlier. The planned end can be in the past if no leader resumed the job in time.
+        # Store the end of the pause, so that slots from the pause that have no outcome yet are skipped too. The pause
+        # ends now, unless its planned end has already passed because no leader resumed the job in time.
         cursor, end_ms = state.cursors[job.uid], min(state.now_ms, job.pause_end_ms or state.now_ms)
         state.cursors[job.uid] = replace(cursor, paused_through_ms=end_ms)
     state.touch(job.uid)

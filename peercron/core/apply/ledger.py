@@ -35,7 +35,7 @@ def run_id_of_slot(job_uid: str, slot_ms: int) -> str:
 
 
 def run_id_of_request(job_uid: str, index: int) -> str:
-    """Return the id of a manual run. `index`: the log index of the command that creates the run."""
+    """Return the id of a manual run. `index`: the index of the command that creates the run."""
     return f"{job_uid}/m{index}"
 
 

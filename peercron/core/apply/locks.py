@@ -4,9 +4,11 @@ A claim is granted at once if there is room and the queue is empty. Otherwise it
 the client does not want to wait. A command that removes a grant or a waiter also grants the lock to the first waiter,
 if there is room. But if this waiter is a run, the planner must place the run first.
 
-A token is the log index of the command that grants the lock, so a command makes at most one grant. The planner proposes
-a GrantLock for each further waiter that can hold the lock too, such as a second reader. It also proposes one when the
-delay after a lost grant is over.
+A token is the index of the command that grants the lock, so a command makes at most one grant. The planner proposes a
+GrantLock for each further waiter that can hold the lock too, such as a second reader.
+
+A grant that ends without a release is lost. It still blocks the lock until its lock delay is over. The planner then
+proposes a GrantLock too.
 """
 
 from __future__ import annotations
@@ -64,10 +66,10 @@ def acquire_lock(state: ClusterState, command: AcquireLock) -> Verdict:
 
 
 def _acquire_again(state: ClusterState, command: AcquireLock, key: str, known: int) -> Verdict:
-    """Answer an AcquireLock whose claim already has a grant or a waiter.
+    """Answer a repeated AcquireLock, whose claim already holds the lock or waits for it.
 
-    Unless the command is refused, it stores its own index in the `served` field of the grant or waiter. A ForsakeLock
-    must name this index. So a late ForsakeLock for an earlier AcquireLock cannot remove the grant or waiter.
+    A ForsakeLock for the earlier AcquireLock can still arrive, and must not cancel the claim. So an accepted
+    AcquireLock stores its index in the `served` field. Only a ForsakeLock that names this index can cancel the claim.
     """
     waiter = state.lock_waiters.get(key, {}).get(known)
     present = waiter or state.lock_grants[key][known]
@@ -85,8 +87,9 @@ def _acquire_again(state: ClusterState, command: AcquireLock, key: str, known: i
 
 
 def grant_lock(state: ClusterState, command: GrantLock) -> Verdict:
-    """Remove lost grants whose lock delay is over, and grant the lock to the first waiter. Returns the token, or 0 if
-    no waiter got the lock.
+    """Grant the lock to the first waiter. Returns the token, or 0 if no waiter got the lock.
+
+    Before that, remove the lost grants that no longer block the lock because their lock delay is over.
     """
     key = f"{command.namespace}/{command.name}"
     at_ms = grant_due_ms(state, key)
@@ -313,7 +316,7 @@ def _has_token(state: ClusterState, key: str) -> bool:
     """Return whether the current command can grant the lock to a waiter. If not, the planner proposes a GrantLock.
 
     The index of the command becomes the fencing token of the grant. So a command can make only one grant. From
-    DISTINCT_LEVEL on, the index must also be unused: neither a lease nor a waiter for this lock may have it as its id.
+    DISTINCT_LEVEL on, it can make none if its index is already the id of a lease, or of a waiter for this lock.
     """
     if state.level >= DISTINCT_LEVEL and (state.index in state.leases or state.index in state.lock_waiters[key]):
         return False
@@ -375,8 +378,8 @@ def free_locks_of_attempt(state: ClusterState, run_id: str, token: int, *, lost:
 def _drop_lease_of(state: ClusterState, token: int, grant: Grant) -> None:
     """Remove the lease of a grant, if it has one.
 
-    A lock that is held until an attempt ends has no lease. But the command that granted this lock may also have written
-    a key with a lifetime. The id of the key's lease then equals the grant's token, and that lease must stay.
+    A grant that lasts until the end of an attempt has no lease. If a lease with the id `token` exists anyway, it must
+    stay: it belongs to a key with a TTL, written by the same command that granted the lock.
     """
     if grant.claim.ttl_ms or grant.claim.client or state.level < DISTINCT_LEVEL:
         drop_lease(state, token)

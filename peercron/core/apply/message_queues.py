@@ -52,8 +52,8 @@ Arrival = Callable[[ClusterState, Queue, Item], None]
 ARRIVALS: list[Arrival] = []
 
 #: Called with (state, queue key, item, outcome, reason) when an item has left its queue for good. If a run waits for
-#: the item, the run ends with this outcome. The function is not called for items without a unique key: an item that
-#: belongs to a run always has the run's id as its key.
+#: the item, the run ends with this outcome. Not called for items without a unique key. No run waits for such an item,
+#: because a run's item has the run's id as its key.
 Departure = Callable[[ClusterState, str, Item, RunState, str], None]
 DEPARTURES: list[Departure] = []
 
@@ -103,7 +103,7 @@ def item_with_key(state: ClusterState, queue_key: str, key: str) -> int | None:
 
 
 def add_to_queue(state: ClusterState, queue: Queue, item: Item) -> None:
-    """Add an item at the end of a queue. If its unique key is already in use there, clear the new item's key."""
+    """Add an item at the end of a queue. If another item there has the same unique key, add this one without a key."""
     state.items.setdefault(queue.key, {})
     index = queue_index(state, queue.key)
     if item.key in index.keys:
@@ -191,9 +191,9 @@ def _create_queue(state: ClusterState, namespace: str, name: str, max_attempts: 
 
 
 def _remember_key(state: ClusterState, queue_key: str, item: Item) -> None:
-    """Remember the unique key of an item that was done or became a dead letter, so that a repeated put is recognized.
+    """Remember the unique key of a processed item or a dead letter, so that a repeated put is recognized.
 
-    The oldest keys are dropped.
+    If the queue then remembers too many keys, drop the oldest ones.
     """
     keys = state.done_keys.setdefault(queue_key, {})
     keys.pop(item.key, None)

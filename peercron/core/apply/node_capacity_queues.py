@@ -1,8 +1,8 @@
 """Runs that wait until a node has room for another attempt.
 
-A run waits in the queue of each node on which it could start. A node's report about an attempt can free room on the
-node. The command with this report then also starts the first run in the node's queue, so that no other run can take the
-room. If room is freed in another way, the planner proposes a PlaceRun for the waiting run later.
+A run waits in the queue of each node on which it could start. If a node's report about an attempt frees room, the first
+run in the node's queue starts within the same command. So no other run can take the room. If room is freed in another
+way, the planner proposes a PlaceRun for the waiting run later.
 """
 
 from __future__ import annotations
@@ -34,9 +34,10 @@ def wait_for_room(state: ClusterState, run_id: str, members: Collection[str]) ->
 
 
 def renew_room_queues(state: ClusterState) -> None:
-    """Update the queues after a member has changed: drop the queues of offline and drained members.
+    """Update the members' queues after a member has changed.
 
-    Each available member without a queue gets one, filled with the waiting runs that it could take.
+    Offline and drained members lose their queues. Each available member without a queue gets one, filled with the
+    waiting runs that it could take.
     """
     if not state.room_queues:
         return

@@ -54,7 +54,7 @@ def forget(state: ClusterState, job_uid: str) -> None:
 def note_opened(state: ClusterState, member: Member, before: Member | None) -> None:
     """Record that a member has opened a session: it is healthy from now on.
 
-    If the member's previous session was still open, this also counts as a failure of the member.
+    If its previous session was still open, record the end of that session as a failure of the member.
     """
     if state.level < SINCE_LEVEL:
         return
@@ -74,8 +74,8 @@ def note_ended(state: ClusterState, member: Member) -> None:
 def note_unfit(state: ClusterState, member: Member) -> None:
     """Record a failure of the member, because a health check of a job has begun to fail there.
 
-    `well_ms` (healthy since) is not reset, because the member is still healthy for other jobs. For this job,
-    `fail_back_delay.health_history` also looks at the results of the job's checks.
+    The member is still healthy for other jobs, so `well_ms` (healthy since) stays as it is.
+    `fail_back_delay.health_history` computes this time for each job, from `well_ms` and the job's check results.
     """
     known = state.wellness.get(member.info.id, Wellness(member.opened_ms))
     state.wellness[member.info.id] = replace(after_failure(known, state.now_ms), well_ms=known.well_ms)
@@ -89,7 +89,7 @@ def note_undrained(state: ClusterState, member_id: str) -> None:
 
 
 def fail_back(state: ClusterState, command: FailBack) -> Verdict:
-    """Make the first eligible node in a standby job's order do the job's future runs. Returns the node's name."""
+    """Give the future runs of a standby job to the first eligible node in the job's order. Returns the node's name."""
     uid = state.job_uids.get(command.key)
     if uid is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_job", command.key)

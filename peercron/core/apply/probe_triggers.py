@@ -16,7 +16,7 @@ from peercron.core.reasons import coded
 
 
 def note_probe(state: ClusterState, job: Job, observer: str) -> None:
-    """Record the result of the job's probe, and start the job if the result has just changed to `trigger.well`.
+    """Record the probe's result. Start the job if the result has just changed to the one that the trigger waits for.
 
     The very first result is only recorded, and never starts the job.
 

@@ -93,7 +93,7 @@ def ack_items(state: ClusterState, command: AckItems) -> Verdict:
 
 
 def nack_items(state: ClusterState, command: NackItems) -> Verdict:
-    """Return items to the queue. After their last attempt, they become dead letters instead.
+    """Return items to the queue. Items that have no attempt left become dead letters instead.
 
     Returns how many items the delivery still has.
     """

@@ -71,8 +71,8 @@ def admit(
 ) -> bool:
     """Apply the overlap policy to a slot. Returns True if the slot gets a run, or False if it is recorded as skipped.
 
-    `granting`: whether the current command may start the new run. Pass False if the command may need to start another
-    run, because a command can start only one attempt. A later command then starts the new run.
+    `granting`: False leaves the start of the new run to a later command. A command can start only one attempt, so pass
+    False if the current command might have to start a different run.
     `flow`: see `enqueue`.
     """
     assert run_id not in state.runs, "a slot gets at most one run"
@@ -109,7 +109,7 @@ def overlap_obstacle(state: ClusterState, job: Job) -> str:
     """Return why the job's overlap policy would skip a new run, or "" if it would allow one. Changes nothing."""
     has_room = len(state.live_runs.get(job.uid, ())) < LIVE_RUNS_PER_JOB_MAX
     if job.definition.overlap is Overlap.ALLOW and job.definition.mode is not Mode.QUEUE and has_room:
-        return ""  # decided early, because looking at each live run takes time
+        return ""  # a shortcut: the code below looks at each live run, which takes time
     live = _overlapping_runs(state, job)
     queued = sum(run.state is RunState.QUEUED for run in live)
     decision = admission(job.definition.overlap, live=len(live), queued=queued)
@@ -227,7 +227,7 @@ def count(state: ClusterState, run_id: str) -> None:
 
 
 def live_runs_and_shards(state: ClusterState, job_uid: str) -> list[Run]:
-    """Return all live runs and shards of the job: those that wait, but also those that are running."""
+    """Return all live runs and shards of the job, whether they are waiting or running."""
     live = live_runs(state, job_uid)
     return [*live, *(shard for run in live for shard in live_shards(state, run))]
 
@@ -341,7 +341,10 @@ def _take_turn_of_shard(state: ClusterState, job: Job, shard: Run) -> None:
 
 
 def shard_waits_for(state: ClusterState, shard: Run) -> str:
-    """Return why the shard's node has no room for it, or "" if the node has room or is no longer a member."""
+    """Return why the shard must wait for room on its node.
+
+    Returns "" if the node has room, and also if the node is no longer a member.
+    """
     member, definition = state.members.get(shard.member), shard.definition
     assert definition is not None, "a shard has a definition from its creation on"
     if full := node_full(state, definition, shard.member):
@@ -352,7 +355,7 @@ def shard_waits_for(state: ClusterState, shard: Run) -> str:
 
 
 def settle(state: ClusterState, run: Run) -> None:
-    """Carry out the actions that are due for a run and its shards, until none is due."""
+    """Carry out the `due_actions` of a run, such as starting or ending its shards, until none is left."""
     due = due_actions(state, run)
     for shard, outcome, reason in due.end:
         end(state, shard, outcome, reason)

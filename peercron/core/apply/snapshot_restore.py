@@ -36,8 +36,8 @@ from peercron.core.queries.runs import live_runs
 from peercron.core.reasons import CODES_LEVEL, coded
 from peercron.units import counted
 
-#: Counters that never decrease. A restore compares the cluster's value with the snapshot's value, and sets the counter
-#: at least to the larger one.
+#: Counters that never decrease. After a restore, each is at least as large as before, and at least as large as in the
+#: snapshot.
 GROWING: Final = frozenset({"index", "now_ms", "last_token", "generation"})
 #: Fields that the snapshot does not replace: the counters above, and what belongs to the running cluster.
 KEPT: Final = GROWING | frozenset({
@@ -205,7 +205,7 @@ def _release_old_cluster(restored: ClusterState) -> None:
     for run_id in lost:
         lose_attempt(restored, restored.runs[run_id], LOST)
     for job_uid in tuple(restored.live_runs):
-        advance(restored, job_uid)  # shards of the job's runs may have waited for nodes of the old cluster
+        advance(restored, job_uid)  # some shards may still be waiting for nodes of the old cluster
     notify_followers(restored)
 
 

@@ -38,7 +38,7 @@ def flaw_of_dependencies(state: ClusterState, wanted: Mapping[str, Definition], 
 
 
 def follow_upstreams(state: ClusterState, job: Job, before: Definition | None) -> None:
-    """Index the job under the upstream jobs of its definition.
+    """Register the job in `state.followers` as a downstream job of each job in its `after` list.
 
     `before`: the job's previous definition, or None if the job is new.
 

@@ -79,8 +79,8 @@ def _apply_new_order(
 ) -> None:
     """In each live flow, call `start_step` for the jobs whose dependencies have changed (`rewired`).
 
-    Jobs that already have a step in the flow are left out. The loop goes over the live flows, so it takes no longer if
-    `rewired` is large.
+    Jobs that already have a step in the flow are left out. The running time depends on the live flows, not on the size
+    of `rewired`.
     """
     for flow in tuple(state.flows.values()):
         steps = state.flow_steps[flow.id]
@@ -126,7 +126,7 @@ def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
 
 
 def _skip_later_steps(state: ClusterState, end: End, events: Counter[str], most: int) -> int:
-    """Skip the later jobs of a flow whose first job got no run. Each of them gets a ledger entry.
+    """Skip the later steps of a flow, because its first job got no run. Each skipped job gets a ledger entry.
 
     Handles no more than `most` jobs, and returns how many it handled.
     """
@@ -163,7 +163,7 @@ def _fire(state: ClusterState, job: Job, why_not: str, end: End, events: Counter
     events[job.uid] += 1
     run_id, needless = ledger.run_id_of_event(job.uid, state.index, events[job.uid]), why_not == NOT_NEEDED
     state.touch(job.uid)
-    # If the upstream run has no flow, the new run gets none either, unless `job` is the first job of a flow.
+    # The new run can begin a flow only if the upstream run has a flow, or if `job` is the first job of a flow.
     has_flow = state.level >= ledger.FLOWS_LEVEL and (end.flow or first_job(state, job.key) == job.key)
     flow = None if has_flow else ""
     if job.paused or state.paused:

@@ -134,7 +134,7 @@ def reopen_flow(state: ClusterState, flow_id: str) -> Flow | None:
 def forget_steps(state: ClusterState, flow: Flow, keys: Iterable[str]) -> None:
     """Remove the outcomes of these steps from the flow. The ledger still has them.
 
-    The failures of deleted jobs are removed too, because no retry could ever repair them.
+    Also remove each unsuccessful step whose job was deleted, because that step can never be retried.
     """
     steps, length = state.flow_steps[flow.id], 0
     gone = [key for key, step in steps.items() if key not in state.job_uids and step.state is not RunState.SUCCEEDED]
