@@ -46,8 +46,8 @@ DELETED_JOBS_KEPT = 256
 #: Maximum number of jobs in one ApplyJobs command. Checking and storing that many jobs blocks the event loop for some
 #: tens of milliseconds.
 JOBS_PER_APPLY_MAX = 5_000
-#: Maximum number of jobs in a job file that is uploaded in parts. Applying such a file blocks the event loop no longer
-#: than one ApplyJobs does, because each part was already checked when it arrived.
+#: Maximum number of jobs in a job file that is uploaded in parts. Each part is checked when it arrives, so applying
+#: the whole file blocks the event loop at most as long as one ApplyJobs command does.
 JOBS_PER_FILE_MAX = 20_000
 #: Maximum number of job files that are being uploaded in parts at the same time.
 STAGED_FILES_MAX = 4
@@ -90,8 +90,8 @@ PATH_LENGTH_MAX = 4_096
 #: The last millisecond of the year 9999. Python's `datetime` supports no later instants.
 INSTANT_MS_MAX = 253_402_300_799_999
 #: One planning turn fires the due slots of at most FIRES_PER_PLAN_MAX jobs, and examines at most
-#: PLACEMENTS_PER_PLAN_MAX waiting runs. A run does not count towards this limit if it waited for a full node that has
-#: free capacity again.
+#: PLACEMENTS_PER_PLAN_MAX waiting runs. In addition, it places the runs that wait for a node whose capacity is
+#: free again.
 FIRES_PER_PLAN_MAX = 64
 PLACEMENTS_PER_PLAN_MAX = 64
 #: One planning turn resumes at most this many jobs whose timed pause has ended.
@@ -113,7 +113,7 @@ CALENDAR_RULE_LENGTH_MAX = 32
 CALENDARS_PER_JOB_MAX = 16
 POOLS_MAX = 1_000
 POOL_SIZE_MAX = 100_000
-#: Number of access tokens, and the longest lifetime of a token that expires: ten years.
+#: Maximum number of access tokens, and the longest lifetime (ten years) of a token that expires.
 TOKENS_MAX = 1_000
 TOKEN_MS_MAX = 3_660 * 24 * 3_600_000
 #: Maximum number of upstream jobs (AFTER_MAX) and of downstream jobs (FOLLOWERS_MAX) that one job can have.
@@ -195,14 +195,14 @@ SLICE_MS_MAX = 366 * 24 * 3_600_000
 SLICE_HANDOVER_MS = 10_000
 #: Assignments of slices that are kept per job, including the current one. The oldest are dropped first.
 SLICE_SHARES_KEPT = 16
-#: Maximum number of slots of a job that one search examines. The search looks for the next slot of one node, or for due
-#: slots of one node that are not recorded yet.
+#: In mode slice, a node's slots are found by searching the job's schedule: for the node's next slot, or for its due
+#: slots that are not recorded yet. One search examines at most this many slots.
 SLICE_SLOTS_SEARCHED_MAX = 2_000
-#: How far ahead one search for a node's next slot looks. The limit bounds the duration of the search: for a rare
-#: schedule, such as 29 February, each examined slot takes milliseconds.
+#: One search for a node's next slot looks at most this far ahead. Limiting the number of slots is not enough to keep
+#: the search short: with a rare schedule, such as 29 February, computing each slot takes milliseconds.
 SLICE_SEARCH_AHEAD_MS_MAX = 366 * 86_400_000
-#: In mode slice, each node reports its own slots. If a node is not a member of the cluster, the leader must record that
-#: node's due slots instead. One planning turn searches at most this many jobs for such slots.
+#: In mode slice, each node reports its own slots. A node that has left the cluster or has not joined yet cannot do
+#: that, so the leader records its due slots. One planning turn looks for such slots in at most this many jobs.
 ABSENCES_PER_PLAN_MAX = 16
 #: Slots in one RecordSlices. A node with more slots sends several commands.
 SLICE_ENTRIES_PER_RECORD_MAX = 64
@@ -226,8 +226,8 @@ EVENTS_KEPT = 10_000
 COUNTED_JOBS_MAX = 100
 #: Largest integer that a key can be incremented to: the largest 64-bit integer.
 NUMBER_MAX = (1 << 63) - 1
-#: How many results of requests with an idempotency key are kept, for all clients together. Once its result has been
-#: dropped, a request that is sent again cannot be recognized as a duplicate.
+#: How many results of requests with an idempotency key are kept, for all clients together. If a request is sent again
+#: after its result was dropped, it cannot be recognized as a duplicate.
 ANSWERS_KEPT = 32_768
 #: Maximum total number of leases: those of locks, deliveries, keys and client sessions.
 LEASES_MAX = 500_000

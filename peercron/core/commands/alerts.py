@@ -75,7 +75,7 @@ class SilenceAlerts:
 
 @dataclass(frozen=True, slots=True)
 class RecordPing:
-    """Record that the leader has requested the job's `ping` URL after this run."""
+    """Record that the leader has sent an HTTP request to the job's `ping` URL after this run."""
 
     job_uid: str
     run_id: str

@@ -13,7 +13,7 @@ class PutJob:
     """Create or replace a job. If the definition is equal to the present one, the job's revision stays the same."""
 
     definition: Definition
-    #: The revision that the job must have, or else the command is refused (conflict). 0: the job must not exist.
+    #: Refuse the command (conflict) unless the job has this revision. 0: the job must not exist.
     #: None: do not check.
     if_revision: int | None = None
     #: True: also pause the job. False: also resume the job. None: do neither.
@@ -60,7 +60,7 @@ class DeleteJob:
     """Delete a job and cancel its live runs."""
 
     key: str
-    #: The revision that the job must have, or else the command is refused (conflict). None: do not check.
+    #: Refuse the command (conflict) unless the job has this revision. None: do not check.
     if_revision: int | None = None
 
 

@@ -15,7 +15,7 @@ class PutKey:
     namespace: str
     key: str
     value: bytes
-    #: The revision that the key must have, or else the command is refused (conflict). 0: the key must not exist.
+    #: Refuse the command (conflict) unless the key has this revision. 0: the key must not exist.
     #: None: do not check.
     if_revision: int | None = None
     #: The key expires after this time, unless another PutKey comes first. 0: the key does not expire.
@@ -39,5 +39,5 @@ class DeleteKey:
 
     namespace: str
     key: str
-    #: The revision that the key must have, or else the command is refused (conflict). None: do not check.
+    #: Refuse the command (conflict) unless the key has this revision. None: do not check.
     if_revision: int | None = None

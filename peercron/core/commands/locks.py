@@ -67,8 +67,10 @@ def lock_result(done: Done) -> Granted | Waiting:
 class GrantLock:
     """Grant a lock to its first waiter, if the lock has room for another owner. The planner proposes this command.
 
-    A lost grant blocks the lock until its lock delay is over. The command first removes the grants whose delay is over.
-    It grants nothing if the first waiter is a run, because a run gets its lock together with an attempt.
+    When a holder loses the lock, its grant still blocks the lock during the lock delay. This command first removes such
+    grants if their delay is over.
+
+    If the first waiter is a run, this command grants nothing: a run gets its lock only when it gets an attempt.
     """
 
     namespace: str

@@ -14,7 +14,7 @@ class PutQueue:
     visibility_ms: int
     max_attempts: int
     dead_letters: str = ""
-    #: The revision that the queue must have, or else the command is refused (conflict). 0: the queue must not exist.
+    #: Refuse the command (conflict) unless the queue has this revision. 0: the queue must not exist.
     #: None: do not check.
     if_revision: int | None = None
 
@@ -101,7 +101,8 @@ class ExtendDelivery:
 class TakeItem:
     """Start a run for the next item of a job's queue.
 
-    In mode queue, an existing run may be waiting for this item. Then that run continues, and no new run starts.
+    In mode queue, each run has its own item in the queue. If the next item belongs to a run, that run
+    continues, and no new run starts.
 
     The planner proposes this when one of the job's nodes has capacity for another item.
     """

@@ -18,9 +18,9 @@ class RunJob:
     key: str
     #: Parameters, each as (name, value).
     params: tuple[tuple[str, str], ...] = ()
-    #: Id of an ended run to repeat. Empty: repeat nothing. A slot that got no run can be repeated too, with the run id
-    #: in its ledger entry. The new run gets the same slot. If `params` is empty, the new run also gets the old
-    #: parameters, provided that they are still stored.
+    #: Id of an ended run to repeat. For a slot that got no run, use the run id from its ledger entry.
+    #: The new run gets the same slot. If `params` is empty, it also gets the old parameters that are still stored.
+    #: Empty: repeat nothing.
     again: str = ""
     #: True: this run does not trigger the downstream jobs. False: it triggers them as usual, so repeating a step of a
     #: flow also repeats the later steps.

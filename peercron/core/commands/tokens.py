@@ -27,7 +27,7 @@ class CreateToken:
 class RevokeToken:
     """Revoke an access token.
 
-    Revoking an admin token is refused (conflict) if there are other tokens and none of them is a valid admin token.
+    Revoking an admin token is refused (conflict) if it would leave a cluster that has tokens, but no valid admin token.
     """
 
     name: str

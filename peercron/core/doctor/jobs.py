@@ -1,4 +1,4 @@
-"""Findings on jobs that have no node, are paused for long, fail or miss slots; and on runs that wait for a node."""
+"""Findings on jobs: no matching node, long pauses, failures, missed slots, and runs that wait for a node."""
 
 from __future__ import annotations
 
@@ -119,10 +119,9 @@ def _unstarted(state: ClusterState, job: Job, now_ms: int) -> Iterator[Finding]:
 
 
 def _count_skipped_slots(state: ClusterState, job: Job, since_ms: int) -> int:
-    """Count the job's unstarted slots, going backwards from the newest ledger entry until an entry does not count.
+    """Return the number of consecutive unstarted slots at the end of the job's ledger, at most ENTRIES_EXAMINED.
 
-    A slot counts if it was skipped after `since_ms`, or cancelled before its first attempt. The result is at most
-    ENTRIES_EXAMINED.
+    A slot is unstarted if it was skipped after `since_ms`, or cancelled before its first attempt.
     """
     count = 0
     for packed in islice(reversed(state.ledger.get(job.uid, ())), ENTRIES_EXAMINED):
@@ -177,7 +176,7 @@ def _failing(state: ClusterState, job: Job, newest: list[LedgerEntry], now_ms: i
     if failed >= (1 if problem is not None else FAILURES_IN_ROW):
         last = runs[0]
         reason = f": {words(last.reason)}" if words(last.reason) else ""
-        # The problem also counts failures that are older than the entries in `newest`.
+        # `problem.count` can be larger, because it includes failures that are older than the entries in `newest`.
         count = max(failed, problem.count if problem is not None else 0)
         series = "the last run" if count == 1 else f"the last {count} runs did not succeed; the last one"
         what = f"{series} {FAILURES[last.outcome]}{reason}"
@@ -235,9 +234,9 @@ def _after_misses(job: Job, from_ms: int, to_ms: int) -> str:
 
 
 def _newest(state: ClusterState, job: Job) -> list[LedgerEntry]:
-    """Return the job's latest ledger entries, newest first.
+    """Return at most ENTRIES_EXAMINED of the job's latest ledger entries, newest first.
 
-    The list ends with the most recent run that did not fail, or after ENTRIES_EXAMINED entries.
+    The list goes back no further than the most recent run that did not fail, and includes that run.
     """
     newest = []
     for packed in islice(reversed(state.ledger.get(job.uid, ())), ENTRIES_EXAMINED):

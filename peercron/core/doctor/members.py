@@ -66,7 +66,7 @@ def _member(row: Row, *, has_leader: bool) -> Iterator[Finding]:
         yield warning("member_unreachable", where, what, "check its process, its log and the network")
     elif row["state"] == "connected" and has_leader:  # without a leader, healthy members have this state too
         what = "connected, but has not answered the leader yet"
-        yield warning("member_silent", where, what, "if this persists, its process hangs: see its log")
+        yield warning("member_silent", where, what, "if this persists, its process is stuck: see its log")
     elif row["state"] == "halted":
         yield critical(
             "member_halted", where, "its consensus has stopped", "find the reason in its log, then start it again"
@@ -112,6 +112,6 @@ def _versions(status: Row, state: ClusterState) -> Iterator[Finding]:
         listed = "; ".join(f"{version}: {', '.join(names)}" for version, names in sorted(versions.items()))
         advice = "finish the upgrade: one node after another"
         yield note("versions_mixed", "cluster", f"members run different versions ({listed})", advice)
-    if state.level < LEVEL and (old := tuple(map(words, members_behind(state, LEVEL)))):
-        what = f"the cluster stays at feature level {state.level} instead of {LEVEL}: {', '.join(old)}"
+    if state.level < LEVEL and (reasons := tuple(map(words, members_behind(state, LEVEL)))):
+        what = f"the cluster stays at feature level {state.level} instead of {LEVEL}: {', '.join(reasons)}"
         yield note("level_behind", "cluster", what, "upgrade or start these members, or remove them")

@@ -43,7 +43,7 @@ def of_lock(state: ClusterState, key: str, now_ms: int) -> Iterator[Finding]:
         what = f"held for {span(held_ms)} by {grant.claim.owner}"
         if waiting and held_ms >= HELD_WHILE_WAITED_MS:
             advice = f"{see}; to take it from its holder: peercron lock release {short_name(key)} {token}"
-            yield warning("lock_held", f"lock {key}", f"{what}, while {counted(waiting, 'waits', 'wait')}", advice)
+            yield warning("lock_held", f"lock {key}", f"{what}, with {counted(waiting, 'waiter', 'waiters')}", advice)
         elif held_ms >= HELD_LONG_MS:
             yield note("lock_held", f"lock {key}", what, see)
 

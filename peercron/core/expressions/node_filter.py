@@ -1,5 +1,7 @@
 """Node filter (`where`): an expression that selects nodes, such as `dc == "fra" and tag.disk == "ssd"`.
 
+The grammar, in EBNF. Words in quotes are literal, and the other words name rules:
+
     or         = and { "or" and }
     and        = not { "and" not }
     not        = { "not" } ( "(" or ")" | comparison )

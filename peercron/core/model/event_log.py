@@ -96,9 +96,8 @@ class _Events:
 class AuditLog:
     """The audit log: who changed what.
 
-    Programs change data often, for example when they write keys. Such data changes are kept in a separate list, so that
-    they do not evict rarer changes, such as those of jobs or members. `apply.audit.DATA_CHANGES` lists the commands
-    that change data.
+    The log has two lists, so that frequent changes do not evict rare ones. One list has the frequent data changes, such
+    as key writes (see `apply.audit.DATA_CHANGES`). The other has the rest, such as changes of jobs or members.
     """
 
     def __init__(self, index: int) -> None:
@@ -106,10 +105,7 @@ class AuditLog:
 
     @property
     def floor(self) -> Position:
-        """Return the position after which no change of a job, a member or the like has been dropped.
-
-        Data changes, such as key writes, may be missing even after this position.
-        """
+        """Return the position after which the log is complete, except for data changes such as key writes."""
         return self._changes.floor
 
     def add(self, index: int, at_ms: int, what: str, name: str, by: str, *, is_data: bool) -> None:

@@ -75,7 +75,7 @@ class Statistics:
         self.runs: dict[tuple[str, str], Counter[str]] = {}
         #: (namespace, job) -> when a run last succeeded. Jobs that count as OTHER have no entry.
         self.succeeded_ms: dict[tuple[str, str], int] = {}
-        #: Origin of a run (schedule, hand or event) -> number of runs.
+        #: Origin of a run -> number of runs. The origin is "schedule", "event" or "hand" (started manually).
         self.created: Counter[str] = Counter()
         #: (skipped or missed, label of the reason) -> number of slots.
         self.slots_without_run: Counter[tuple[str, str]] = Counter()

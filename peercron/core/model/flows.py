@@ -29,8 +29,8 @@ class Flow:
     created_ms: int
     #: The params with which the flow was started. Each step gets them too.
     params: Params = ()
-    #: How many flows of the first job (`job_uid`) may run at the same time. At this limit, the first run of this flow
-    #: waits for an earlier flow to end. With a limit, the later steps ignore the `overlap` setting of their jobs.
+    #: How many flows that begin with this job (`job_uid`) may run at the same time. This flow's first run waits while
+    #: that many earlier flows are live. Its later steps ignore the `overlap` setting of their jobs.
     #: 0: there is no limit, and each step follows the `overlap` setting of its job.
     beside: int = 0
     #: Number of the flow's live runs.
@@ -48,8 +48,7 @@ class Step:
     """One job's step in a flow: the job's newest run in that flow, or the reason why it got no run."""
 
     run_id: str
-    #: Ids of the upstream runs whose outcomes this step has already used. A step uses outcomes when it runs or is
-    #: skipped because of them.
+    #: Ids of the upstream runs to which this step has already reacted, by running or by being skipped.
     after: tuple[str, ...] = ()
     #: The outcome of the run. Until the run ends, the value is QUEUED, even while the run is running.
     state: RunState = RunState.QUEUED
