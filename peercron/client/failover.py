@@ -12,12 +12,15 @@ from peercron.errors import PeercronError, Unreachable
 PAUSE_S: Final = 0.1
 #: How long a node may take to report that there is no leader.
 ANSWER_S: Final = 1.5
-#: An address that fails faster than this counts as refusing connections. Later rounds do not reserve time for it.
+#: An address that fails faster than this counts as refusing connections. `Failover.share_s` leaves such addresses out
+#: when it divides the remaining time.
 _AT_ONCE_S: Final = 0.2
 
 
 class Failover:
-    """The attempts of one request, in rounds over all addresses. Times are seconds of the caller's monotonic clock.
+    """Tracks the attempts to send one request. The client tries all addresses in turn, round after round.
+
+    Times are seconds of the caller's monotonic clock.
 
     Args:
         now_s: when the request starts.

@@ -37,9 +37,9 @@ BODY_BYTES_MAX: Final = 64 * 1024
 REQUESTS_MAX: Final = 512
 #: Maximum total size of the request bodies in one message. It leaves room in the message for paths and headers.
 MESSAGE_BODIES_MAX: Final = MESSAGE_BYTES_MAX // 4
-#: Maximum number of unanswered requests on one connection. Further ones are sent as separate HTTP requests, so that the
-#: release of a lock never queues behind requests that wait for this lock. The client uses only half of the node's
-#: limit, PENDING_MAX, because the node also counts requests that the client has abandoned.
+#: Maximum number of unanswered requests on one connection. It is only half of the node's limit, PENDING_MAX, because
+#: the node also counts requests that the client has abandoned. If the connection is full, the client sends separate
+#: HTTP requests. So the release of a lock never queues behind requests that wait for the same lock.
 WAITING_MAX: Final = PENDING_MAX // 2
 #: How long opening a connection may take.
 OPEN_S: Final = 2.0

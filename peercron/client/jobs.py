@@ -143,7 +143,7 @@ class Jobs:
         return await self._request(FlowView, "POST", resource_path("flows", flow_id, ":cancel"), {})
 
     async def wait(self, run_id: str, wait: Duration) -> RunView:
-        """Return the run when it has ended, or its current state when `wait` is over."""
+        """Wait until the run has ended, but no longer than `wait`. Returns the run in its current state."""
         loop = asyncio.get_running_loop()
         until_s, index = loop.time() + seconds(wait), -1
         while True:

@@ -170,7 +170,7 @@ class StepView(TypedDict):
 
 
 class FlowView(TypedDict):
-    """A flow: a run of one job, and the runs of its downstream jobs, which follow it through their key `after`."""
+    """A flow: a run of one job, and the runs of its downstream jobs. Jobs are chained with the key `after`."""
 
     id: str
     job: str

@@ -89,8 +89,8 @@ class Lease:
     def finish_block(self, error: BaseException | None) -> None:
         """End the block that `guard_block` began.
 
-        Raises LeaseLost if the lease was lost. Errors of the block itself pass through unchanged, and so do
-        cancellations by other code, as with `asyncio.timeout`.
+        Raises LeaseLost if the lease was lost. If the block itself failed, or other code cancelled it, that exception
+        passes through instead. `asyncio.timeout` works the same way.
         """
         block, self._block = self._block, None
         if self._cancelling is not None and block is not None:

@@ -10,7 +10,7 @@ import threading
 def process_name(label: str | None) -> str:
     """Return the first two parts of an owner name: host/process.
 
-    A label with a slash is used as it is. Otherwise, the host and the process id are added.
+    If `label` contains a slash, return it as it is. Otherwise return "host/label-pid", or "host/pid" without a label.
 
     >>> process_name("fra1/reports")
     'fra1/reports'

@@ -49,7 +49,7 @@ class LockOptions:
     kind: str | None = None
     permits: int = 1
     shared: bool = False
-    #: If set, the lock is released when this attempt ends. `run` is its run id, and `attempt` is its fencing token.
+    #: Run id and fencing token of the job attempt that holds the lock, if any. The lock ends with that attempt.
     run: str = ""
     attempt: int = 0
     on_lost: OnLost | None = None

@@ -62,8 +62,8 @@ class LoopThread:
         """
         tasks: list[asyncio.Task[object]] = []
         try:
-            # Add no call after this one. Python raises KeyboardInterrupt only at calls and in loops. Without another
-            # call, no interrupt can come between the end of `work` and the start of the `with` block.
+            # This must stay the last call before the `with` block starts. Python raises KeyboardInterrupt only at calls
+            # and in loops, so a later call could be interrupted, and then `work` would not be undone.
             _result(self._submit(_note_task(work, tasks)))
         except Exception:
             raise

@@ -86,8 +86,10 @@ class Queue:
         """Receive up to `most` items. The delivery is empty if none became available within `wait`.
 
         Acknowledge the items within the visibility timeout, or extend the timeout. Otherwise other clients can receive
-        them. Without `visibility`, the queue's own timeout applies. In that case the items also return to the queue
-        when this client is closed or its session is lost.
+        them.
+
+        Without `visibility`, the queue's own timeout applies, and the items are tied to this client's session. They
+        return to the queue early if the client is closed or the session is lost.
         """
         clock = LeaseClock()
         until_s = clock.monotonic() + (0.0 if wait is None else seconds(wait))

@@ -17,7 +17,7 @@ from peercron.units import DURATION_FORM, Duration, parse_duration_ms
 DEFAULT_NAMESPACE = "default"
 #: Text that needs no quoting in a path.
 PLAIN_NAME = re.compile("[A-Za-z0-9_.~-]+")
-#: Maximum nesting depth of the search for nan and inf in a value. JSON cannot represent these numbers.
+#: JSON cannot represent nan and inf. To report where they are, the client searches a value this many levels deep.
 DEPTH_MAX = 100
 
 

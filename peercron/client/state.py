@@ -112,7 +112,7 @@ class State:
 
         Args:
             key: has the form namespace:key. The namespace "default" can be left out.
-            value: bytes are stored as they are, anything else as JSON, also datetimes, timedeltas and dataclasses.
+            value: bytes are stored as they are, anything else as JSON. Datetimes, timedeltas and dataclasses work too.
             ttl: delete the key after this time, unless it is written again.
             if_revision: write only if the key has this revision. With 0, write only if the key does not exist.
 
@@ -150,7 +150,7 @@ class State:
         return await is_found(self._connection.request("DELETE", key_path(key), headers=revision_header(if_revision)))
 
     async def list(self, prefix: str = "", *, namespace: str = DEFAULT_NAMESPACE, stale: bool = False) -> Listing:
-        """Return all keys with this prefix and their values, in order of name."""
+        """Return the entries of all keys that start with `prefix`, sorted by key."""
         entries: list[Entry] = []
         index, after, rows = -1, "", [None] * PAGE
         while len(rows) == PAGE:

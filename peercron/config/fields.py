@@ -156,8 +156,8 @@ FIELDS = (
     ),
     Field(
         "history_max", "SIZE",
-        "Maximum size of the history of ended runs. Above it, the node removes the oldest runs of the jobs with the "
-        "most runs. Default: 1GiB.",
+        "Maximum size of the history of ended runs. When it is full, the jobs with the most runs lose their "
+        "oldest ones. Default: 1GiB.",
         default="1GiB",
     ),
     Field(
@@ -167,7 +167,7 @@ FIELDS = (
     Field(
         "output_max", "SIZE",
         "Maximum total size of the outputs of this node's runs. Its copies of other nodes' outputs have a separate "
-        "limit of the same size. Above a limit, the node removes the oldest outputs of the jobs with the most output. "
+        "limit of the same size. At either limit, the jobs that use the most space lose their oldest outputs. "
         "Default: 256MiB.",
         default="256MiB",
     ),
@@ -176,8 +176,8 @@ FIELDS = (
     ),
     Field(
         "beat", "URL",
-        "Request this URL each minute while the cluster has a leader, so that an outside service notices when the "
-        "requests stop. Set it on all nodes.",
+        "Request this URL each minute while the cluster has a leader. An outside service can raise an alarm when "
+        "the requests stop. Set it on all nodes.",
     ),
     Field("mail_from", "ADDRESS", "Sender of mail. Default: peercron@<hostname>."),
     Field(

@@ -169,7 +169,7 @@ def load(
         flags: key of a setting -> its value. None: not given.
         environ: the environment.
         local: returns whether a host is this machine.
-        towards: returns the address of this machine from which it reaches a peer, or "" if that is unknown.
+        towards: takes a peer's address, and returns this machine's address on the route to it, or "" if unknown.
         own: takes a DNS name that resolves to the nodes, and returns this machine's address, or "" if that is unknown.
 
     Raises:
@@ -306,8 +306,8 @@ class _SettingsReader:
 
     def self_address(self, peers: tuple[str, ...], join: tuple[str, ...]) -> str:
         if given := self.get("self"):
-            # With --peers, a new node must have one of the addresses in `peers`. An existing member may have moved to
-            # another address. Only the data directory shows whether the node is new, so the address is checked later.
+            # Whether the address is in --peers is checked later, when the data directory shows whether the node is new.
+            # Only a new node must be in --peers: an existing member may have moved to another address.
             address = self.dialable("self", given)
             if self.get("expect") and address and not is_ip_address(split_address(address)[0]):
                 # The peers are found as IP addresses. If `self` were a name, this node would count itself twice.

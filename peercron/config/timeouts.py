@@ -12,9 +12,9 @@ class Timers:
     A leader counts as lost after a silence of `election_min_ms` to `election_max_ms`. Within this range, the timeout
     rises when the leader's messages arrive late; see `peercron/consensus/failure_detector.py`.
 
-    A node renews its session every `renew_ms`. The leader expires the session `lease_ms` after the last renewal. The
-    node's guardian process ends the node's attempts before that. It sends them SIGTERM `stop_ms` after the last
-    confirmed renewal, and SIGKILL `kill_ms` after that renewal.
+    A node renews its session every `renew_ms`. The leader expires the session `lease_ms` after the last renewal. By
+    then the node's attempts must be dead. So its guardian process sends them SIGTERM after `stop_ms` and SIGKILL after
+    `kill_ms`, both counted from the last confirmed renewal.
     """
 
     heartbeat_ms: int

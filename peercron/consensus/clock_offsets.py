@@ -3,9 +3,9 @@
 Every message carries its sender's wall clock. A message takes time, which makes the sender's clock seem to be behind.
 So the largest offset among the recent messages is the most accurate one: its message had the shortest delay.
 
-A clock that is far from the median of all clocks is wrong. This rule needs at least three clocks. With only two clocks,
-the clock that has jumped since the two last agreed is wrong. If both have jumped, or neither has, this member cannot
-tell which one is wrong.
+A clock that is far from the median of all clocks is wrong. This rule needs at least three clocks. If there are only two
+clocks and they disagree, the one that has jumped is wrong. Only jumps since their last agreement count. If both have
+jumped, or neither has, this member cannot tell which one is wrong.
 """
 
 from __future__ import annotations
@@ -21,14 +21,13 @@ from peercron.core.limits import CLOCK_BOUND_MS
 FRESH_S: Final = 5.0
 #: If this member's wall clock moves by more than this against the monotonic clock, somebody has set it.
 STEP_MS: Final = 100
-#: A clock has jumped if it was set forward or back by at least this much. For a peer's clock, the limit applies to the
-#: change between two measurements. For this member's clock, it applies to the sum of all changes since the two clocks
-#: last agreed.
+#: A clock has jumped if it was set forward or back by at least this much. A peer's clock must move that far between two
+#: measurements. For this member's own clock, all changes since it last agreed with the peer's are added up.
 JUMP_MS: Final = CLOCK_BOUND_MS // 2
 #: Maximum number of peers whose `ClockHistory` is kept. If there are more, the least recently updated one is dropped.
 HISTORIES_MAX: Final = 64
-#: Two clocks may drift apart by this fraction of the elapsed time. This allowance keeps the drift during a long silence
-#: of a peer from counting as a jump.
+#: Two clocks may drift apart by this fraction of the elapsed time. Without this allowance, a peer's clock would seem to
+#: have jumped after a long gap between two measurements.
 DRIFT_SHARE: Final = 0.02
 
 
@@ -50,13 +49,13 @@ class ClockHistory:
     The history is used only while this member has exactly one peer.
     """
 
-    #: This member's clock minus the peer's, in ms. The jumps of this member's clock (`ClockOffsets.set_ms`) are
-    #: subtracted, so they do not change this value. A large change therefore means that the peer's clock was set.
+    #: This member's clock minus the peer's, in ms, as if this member's clock had never been set: `ClockOffsets.set_ms`
+    #: is subtracted. So if this value changes a lot, it is the peer's clock that was set.
     apart_unset_ms: float
     #: When `apart_unset_ms` was measured, in monotonic seconds.
     seen_s: float
-    #: Two values from the last time that the clocks agreed: this member's clock minus the peer's in ms, and
-    #: `ClockOffsets.set_ms`. None: they have never agreed. The clocks agree if they differ by at most CLOCK_BOUND_MS.
+    #: (this member's clock minus the peer's in ms, `ClockOffsets.set_ms`) when the clocks last agreed to within
+    #: CLOCK_BOUND_MS. None: they have never agreed.
     agreed: tuple[int, int] | None = None
     #: True: the peer's clock has jumped since the two clocks last agreed.
     jumped: bool = False
@@ -75,8 +74,8 @@ class ClockOffsets:
     _histories: dict[str, ClockHistory] = field(default_factory=dict)
     #: Cached result of `deviation_ms`. None: it must be computed again, because an offset has changed.
     _deviation_ms: int | None = None
-    #: Saved for `_correction_alone_ms` when this member loses the connection to its last peer. Holds the result of
-    #: `_correction_ms`, the value of `set_ms`, and the time in monotonic seconds.
+    #: (correction of the wall clock in ms, `set_ms`, monotonic seconds) when this member lost its last peer. The
+    #: correction still applies for a while; see `_correction_alone_ms`.
     _last_correction: tuple[int, int, float] = (0, 0, float("-inf"))
 
     def read(self, wall_ms: int, now_s: float) -> None:
@@ -145,9 +144,9 @@ class ClockOffsets:
         return self._histories.get(next(iter(self._offsets))) if len(self._offsets) == 1 else None
 
     def moved(self) -> MovedClock | None:
-        """Return which clock has moved since the two last agreed: this member's, or that of its only peer.
+        """Compare this member's clock with that of its only peer. Return which has moved since they last agreed.
 
-        Returns None if the two clocks agree within CLOCK_BOUND_MS, or if `only_other` is None.
+        Returns None if they still agree within CLOCK_BOUND_MS, or if `only_other` has no history to compare with.
         """
         other, apart_ms = self.only_other, self.apart_ms()
         if other is None or abs(apart_ms) <= CLOCK_BOUND_MS:

@@ -18,8 +18,8 @@ Address = tuple[str, int]
 #: Shortest and longest pause between two attempts to connect to a peer, for the member with the larger id. The pause
 #: grows with each failure. All pauses in this module are lengthened or shortened at random by up to 30 %.
 BACKOFF_S: Final = (0.02, 0.5)
-#: If two members have had no connection for this long, the one with the smaller id dials too. After a rejection, both
-#: members wait this long before they dial each other again.
+#: If two members have had no connection for this long, the one with the smaller id dials too. If one member
+#: rejects the other's connection, both wait this long before they dial again.
 SECOND_DIAL_S: Final = 1.0
 #: Pause between two attempts to connect to a hint: an address where a member with an unknown id may listen.
 DISCOVERY_S: Final = 3.0
@@ -53,7 +53,7 @@ class Dialer:
             peers: member id -> its address.
             hints: addresses where a member with an unknown id may listen.
         """
-        # An address may change from a peer's address into a hint. That peer probably still listens there, so do not
+        # A new hint may be an address that was in `peers` until now. That peer probably still listens there, so do not
         # dial the hint while the peer is connected. A second connection could replace the first and lose messages.
         last_peers = {address: peer for peer, address in self._tasks if peer is not None}
         targets: list[tuple[str | None, Address]] = [*peers.items(), *((None, hint) for hint in hints)]

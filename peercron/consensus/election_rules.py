@@ -4,8 +4,8 @@ These rules extend those of Raft:
 
 - A member campaigns only after a majority has said that it would vote for this member (PreVote, section 9.6 of the Raft
   dissertation). If the leader transfers its leadership to a member, that member skips the pre-vote round.
-- A member "hears" a leader while that leader's messages keep arriving. Such a member does not vote, unless the leader
-  transfers its leadership (sections 4.2.3 and 3.10).
+- A member "hears" a leader while that leader's messages keep arriving. During this time the member does not vote,
+  unless the leader transfers its leadership (sections 4.2.3 and 3.10).
 - If a member's connection to the leader breaks, the member counts the leader as lost. So after a crash of the
   leader, the election starts within milliseconds instead of after the election time-out.
 - If two members ask each other for pre-votes, the one with the newer log campaigns. If their logs are equal, the one
@@ -46,16 +46,16 @@ SPLIT_DELAY_S = (0.005, 0.040)
 #: If a pre-vote round wins no majority, the member starts another one after a random delay in this range. The bounds
 #: are fractions of the minimum election time-out.
 RETRY_SHARE = (0.2, 0.5)
-#: A busy peer may answer a pre-vote round after the next round has begun. Such late answers still count. Each new round
-#: discards only the rounds that began more than this long ago.
+#: Answers to a pre-vote round count for this long, even if the next round has begun, because a busy peer may answer
+#: late. Older rounds are discarded when a new one begins.
 ROUND_COUNTS_S = 1.0
 #: A member refuses a pre-vote while it hears the leader. If it loses the leader within this time after the refusal, it
 #: reconsiders the request.
 DEFERRED_PREVOTE_S = 0.25
-#: A copy of a running member's data directory lacks the entries that the original has acknowledged since. So for this
-#: long after its start, a possible copy votes as if its journal were incomplete. That is enough time for it to connect
-#: to all reachable peers, which then drop the original. Later it votes as usual, because the start after a reboot looks
-#: the same, and the member may be needed for a majority.
+#: If a member's data directory may be a copy, the member votes as if its journal were incomplete for this long after
+#: its start. The original member may still run, and may have acknowledged entries that the copy lacks. Within this time
+#: the copy connects to all reachable peers, and they disconnect the original.
+#: The time is limited because a rebooted member looks like a copy too, and its vote may be needed for a majority.
 COPY_S = 5.0
 
 
