@@ -36,8 +36,8 @@ class LazyGroup(click.Group):
         command = getattr(import_module(module), attribute)
         assert isinstance(command, click.Command)
         for each in (command, *(command.commands.values() if isinstance(command, click.Group) else ())):
-            # Set the help flags on each command instead of relying on the parent context. Click creates a command's
-            # help option only once. If a test first parsed the command without a parent context, -h would be lost.
+            # A command normally inherits -h from its parent context, but a test may parse it without a parent. Click
+            # would then build the help option without -h, and cache it. So set the help flags on each command.
             each.context_settings.setdefault("help_option_names", HELP_FLAGS)
             if any(getattr(param, "hidden", False) for param in each.params):
                 each.epilog = _with_paragraph(each.epilog, GLOBAL_OPTIONS)

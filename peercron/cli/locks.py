@@ -144,8 +144,8 @@ def acquire(
     lock cannot be renewed, COMMAND gets SIGTERM and then SIGKILL before anyone else can get the lock. That also works
     if this program is killed or hangs.
 
-    Without COMMAND the lock is held for the time of --ttl, and its fencing token is printed. Exit code 124 if the lock
-    is not free within --wait.
+    Without COMMAND, the fencing token is printed, and the lock stays held until --ttl expires. The exit code is 124 if
+    the lock is not free within --wait.
     """
     from peercron.cli.run_under_lock import HeldLock, run_under_lock
 

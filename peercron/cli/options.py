@@ -175,7 +175,8 @@ def common(*, root: bool = False, without: tuple[str, ...] = ()) -> Callable[[Co
         "addr": option(
             "given_addresses", "--addr", variable=["PEERCRON_ADDR", "PEERCRON_URL"], metavar="URL[,URL…]",
             convert=_addresses,
-            help=f"HTTP addresses of any nodes, tried in order.  [default: the node on this host, port {HTTP_PORT}]",
+            help="HTTP addresses of one or more nodes, tried in order.  "
+            f"[default: the node on this host, port {HTTP_PORT}]",
         ),
         "token-file": option(
             "token_file", "--token-file", variable="PEERCRON_TOKEN_FILE", metavar="FILE",

@@ -184,7 +184,7 @@ class TablePrinter:
 
 
 def fitted(widths: Sequence[int], room: int, kept: int | None = None) -> list[int]:
-    """Return widths with which a row fits into `room` characters, as far as possible.
+    """Shrink the column widths until a row fits into `room` characters, if possible. Returns the new widths.
 
     The widest columns are cut first. The first column has the names, so it is cut only if nothing else helps. The
     column with the index `kept` is never cut.
@@ -239,7 +239,10 @@ def style_of(text: str) -> str:
 
 
 def uses_colors(options: Options) -> bool:
-    """Return whether to print colors. --color decides first, then FORCE_COLOR, then NO_COLOR and the terminal."""
+    """Return whether to print colors.
+
+    --color overrides FORCE_COLOR. Without either, colors are on if stdout is a color terminal and NO_COLOR is not set.
+    """
     if options.color != "auto":
         return options.color == "always"
     if os.environ.get("FORCE_COLOR"):
@@ -310,7 +313,7 @@ def short_duration(duration_ms: int) -> str:
 def to_yaml(value: Any, indent: str = "") -> str:
     """Return a value as YAML in block style. Scalars are written as JSON, which is also valid YAML.
 
-    Control characters that JSON allows in text are escaped, too.
+    Control characters in strings are escaped, even those that JSON would leave as they are.
     """
     if isinstance(value, Mapping) and value:
         return "\n".join(f"{indent}{json.dumps(key)}:{_nested_yaml(each, indent)}" for key, each in value.items())

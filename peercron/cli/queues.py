@@ -154,7 +154,7 @@ def get(name: str, most: int, wait: float, visibility: float | None, ack: bool) 
         if ack:
             connection.request("POST", queue_path(name, ":ack"), {"token": row["token"]})
             acked = True
-    finally:  # print the items even if the request failed, because it may have removed them from the queue
+    finally:  # print the items even if the ack request raised an error: they may be gone from the queue anyway
         _print_delivery(row, name, acked=acked)
     return OK
 

@@ -17,8 +17,8 @@ from peercron.units import counted
 Example:
   peercron recover --force-new-cluster --data-dir /var/lib/peercron/a
 
-Stop the node first. If several nodes are left, stop them all, and run the command on each without --force-new-cluster:
-it shows the last entry. Make the new cluster from the node whose last entry has the highest term. If the terms are
+Stop the node first. If several nodes are left, stop them all. Run the command on each without --force-new-cluster to
+see its last log entry. Make the new cluster from the node whose last entry has the highest term. If the terms are
 equal, the highest index decides. Start the other nodes with empty data directories and --join.""",
 )
 @click.option("--force-new-cluster", is_flag=True, help="Make this node the only member of a new cluster.")

@@ -1,4 +1,4 @@
-"""The root command: the table of all commands, the short form that starts a node, and the exit codes."""
+"""The root command: the table of all commands, the shortcut `peercron --peers …`, and the exit codes."""
 
 from __future__ import annotations
 

@@ -230,8 +230,8 @@ def _renew_until_ended(lock: HeldLock, child: subprocess.Popen[bytes], watchdog:
             watchdog.send_deadline()
             pause_s = lock.ttl_s / 3 if lock.expires_at_s > before_s else PAUSE_S
         else:
-            # Either the command exited by itself, or the watchdog ended it while this process was suspended. The
-            # watchdog sends SIGTERM half a grace period after `left_s` reaches 0. From then on the lock counts as lost.
+            # The command has ended, but perhaps the watchdog ended it while this process was suspended. So report the
+            # lock as lost if the watchdog's SIGTERM was due. It is due half a grace period after `left_s` reaches 0.
             return lock.left_s > -lock.grace_s / 2
 
 

@@ -27,7 +27,7 @@ from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_path
 from peercron.units import counted
 
-#: Default of -n for `run list`. It does not apply to lists that come from the history, as with --since.
+#: Default of -n for `run list`. There is no default limit when the command reads the history, e.g. with --since.
 RUNS_LISTED: Final = 50
 #: States of slots that got no run. `run list` finds such slots only in the history.
 NO_RUN: Final = frozenset({"skipped", "missed"})
@@ -224,8 +224,7 @@ def retry(run_id: str, follow: bool, alone: bool) -> int:
     """Run the slot of a finished run again.
 
     This creates a new run, with the same parameters if they are still known. The overlap policy of the job applies. The
-    ledger keeps the outcome of the finished run. If other jobs run after this job, they also run again, for the same
-    slot.
+    ledger keeps the outcome of the finished run. Jobs that depend on this job also run again for the same slot.
     """
     options = options_of()
     row = options.post(run_path(run_id, ":retry"), {"alone": True} if alone else None)

@@ -46,7 +46,7 @@ def get(key: str) -> None:
 @click.argument("key")
 @click.argument("value", required=False)
 @click.option(
-    "--if-revision", type=int, metavar="N", help="Write only if the key has this revision; 0: if it does not exist."
+    "--if-revision", type=int, metavar="N", help="Write only if the key has revision N. A missing key has revision 0."
 )
 @duration("--ttl", help=_TTL_HELP)
 @common()

@@ -53,9 +53,9 @@ Scopes (every scope includes `read`, and `jobs` also includes `run`):
 {_SCOPES}
 
 \b
-Without a token you can use --secret-file FILE:
-  the secret file of the nodes, or
-  if they have none, root.secret in the data directory of the node at --addr
+If you have no token, authenticate with --secret-file FILE.
+FILE is the secret file that the nodes share. If they have no such file,
+use root.secret from the data directory of the node at --addr.
 
 \b
 Examples:
@@ -194,7 +194,7 @@ def _expiry(row: Row, options: Options) -> str:
 
 
 def _with_root_access(options: Options, secret_file: str | None, cluster: str) -> Options:
-    """Return the options with a short-lived root credential made from the secret, if a secret was given."""
+    """Return options whose token is a short-lived root credential. Without `secret_file`, return them unchanged."""
     if secret_file is None:
         return options
     from peercron.clock import SystemClock

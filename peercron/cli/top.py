@@ -224,7 +224,7 @@ def _ask_cluster(options: Options, jobs: JobList, action: Action) -> None:
 def _interrupts() -> Iterator[Event]:
     """Make Ctrl-C set an event instead of raising KeyboardInterrupt, and yield that event.
 
-    Python would discard a KeyboardInterrupt that is raised inside a callback of the garbage collector.
+    A KeyboardInterrupt could get lost: Python discards it if Ctrl-C arrives during a callback of the garbage collector.
     """
     interrupted = Event()
     before = signal.signal(signal.SIGINT, lambda *_: interrupted.set())

@@ -81,7 +81,10 @@ class JobList:
         return next((n for n, row in enumerate(self.found) if row["key"] == self.selected), 0)
 
     def press(self, key: str, page: int) -> Action | None:
-        """Handle a pressed key. Returns the request to the cluster, if any. `page`: how many jobs fit on the screen."""
+        """Handle a pressed key. Returns the action that the caller must send to the cluster, or None.
+
+        `page` is the number of jobs that fit on the screen.
+        """
         asked, self.asked, self.note = self.asked, "", ""
         if self.is_typing:
             self._type(key)

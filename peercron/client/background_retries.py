@@ -50,7 +50,10 @@ class UnfinishedRequests:
         self._at_close.pop(owner, None)
 
     async def close(self) -> None:
-        """Send each request registered with `at_close` once. Give the others CLOSE_TIMEOUT_S, then cancel them."""
+        """Send each request that was registered with `at_close`, without retries.
+
+        Then wait up to CLOSE_TIMEOUT_S for the background requests, and cancel those that have not finished.
+        """
         at_close, self._at_close = self._at_close, {}
         await asyncio.gather(*[_is_answered(send) for send in at_close.values()])
         if self._tasks:

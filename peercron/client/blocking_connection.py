@@ -105,9 +105,9 @@ class Connection:
             params: query parameters.
             headers: additional headers.
             answer_s: seconds to add to the timeout, for a request that blocks at the node, such as a wait for a lock.
-            again: whether the write may be carried out twice without harm. If so, and a node does not answer, the write
-                is sent to the next node. Otherwise it is sent again only if the cluster recognizes a repeated write by
-                its Idempotency-Key.
+            again: whether the write may be carried out twice without harm. If True, an unanswered write is sent to the
+                next node. If False, that happens only if the cluster recognizes a repeated write by its
+                Idempotency-Key.
 
         Raises:
             Unreachable, NoLeader, Busy: the request had no effect, because no node could carry it out.
@@ -151,10 +151,10 @@ class Connection:
             self.pause(PAUSE_S)
 
     def _find_live_node(self, failover: Failover) -> tuple[tuple[str, ...], dict[str, str]]:
-        """Find a node that answers. Return all addresses with that node first, and the headers for retrying a write.
+        """Find a node that answers. Raises Unreachable if none does.
 
-        If the headers are empty, the caller must not retry a write that may have arrived: the cluster might carry it
-        out twice. Raises Unreachable if no node answers.
+        Returns the addresses, rotated so that this node comes first, and the headers for retrying a write. If the
+        headers are empty, the caller must not retry a write that may have arrived: it might be carried out twice.
         """
         for place, address in enumerate(self.addresses):
             began_s = self.clock.monotonic()

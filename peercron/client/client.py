@@ -41,7 +41,7 @@ class Client:
     items are lost, too.
 
     Args:
-        addresses: HTTP addresses of any nodes. By default the client looks for them in this order: PEERCRON_ADDR,
+        addresses: HTTP addresses of one or more nodes. By default the client looks in this order: PEERCRON_ADDR,
             PEERCRON_URL (set in every run), the cluster of this program's `peercron.Node`, a node on this machine.
         token: access token. Default: PEERCRON_TOKEN (set in every run), or else the content of PEERCRON_TOKEN_FILE.
         label: name of this program in lists of locks, like host/process. A label without a slash is expanded to
@@ -135,8 +135,8 @@ class Client:
 
         Args:
             name: the lock's name, as namespace/name. The namespace "default" can be left out.
-            ttl: the lock expires if the client cannot renew it for this long. None: the lock lasts as long as this
-                client's session. If the client has an `attempt`, the lock lasts as long as the attempt instead.
+            ttl: the lock expires if the client cannot renew it for this long. With None, the lock lasts as long as
+                the client's `attempt` if it has one, and otherwise as long as the client's session.
             wait: how long to wait in the queue of the lock. None: without limit.
             kind: "mutex", "semaphore" or "rw". Default: follows from `permits` and `shared`.
             permits: how many owners may hold a semaphore at the same time.
@@ -150,7 +150,7 @@ class Client:
     def queue(self, name: str, *, owner: str | None = None) -> Queue:
         """Return a queue. Write its name as namespace/name; the namespace "default" can be left out.
 
-        `owner`: shown to others as the owner of received items. Default: host/process and the thread or task.
+        `owner`: shown to others as the owner of received items. Default: host/process/thread, or host/process/task.
         """
         return Queue(self._connection, self._sessions, name, self._owner(owner))
 

@@ -157,8 +157,8 @@ class AsyncConnection:
     async def _find_live_node(self, failover: Failover) -> None:
         """Before the first write: find a node that answers, so that the write does not go to a node that hangs.
 
-        The answer also has the current log index, which retries send as Idempotency-Since. If no node answers, the
-        write itself reports the error.
+        The answer also has the current log index. A retried write needs it for the header Idempotency-Since. If no node
+        answers, the write itself reports the error.
         """
         loop = asyncio.get_running_loop()
         for place, address in enumerate(order := self._in_order()):
@@ -289,7 +289,7 @@ class AsyncConnection:
         return self.addresses[self._first :] + self.addresses[: self._first]
 
     def _parts(self, method: str) -> int:
-        """Return the maximum number of equal parts into which the remaining timeout is split, one for each node."""
+        """Return how many nodes, at most, share the remaining timeout equally."""
         if method in SAFE or self._level == 0:
             return len(self.addresses)
         # The first node gets half of a write's timeout, because it has just answered and is unlikely to hang. It gets
@@ -332,7 +332,10 @@ class AsyncConnection:
 
 
 def _url(address: str, path: str) -> URL:
-    """Return the URL for an already encoded path. Normalizing is off, as it would drop a state key `.` or `..`."""
+    """Return the URL for an already encoded path.
+
+    The path is not normalized, because `.` and `..` are valid keys in the shared state.
+    """
     base = URL(address)
     return base.with_path(base.raw_path.rstrip("/") + path, encoded=True)
 

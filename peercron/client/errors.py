@@ -1,4 +1,4 @@
-"""Turns failed requests into exceptions of peercron.errors, and parses the lines of streams."""
+"""Turns failed requests into exceptions of peercron.errors, and parses the lines of streaming responses."""
 
 from __future__ import annotations
 

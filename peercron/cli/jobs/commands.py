@@ -105,7 +105,7 @@ def _kind(row: Row) -> str:
 
 
 def trigger_text(row: Row) -> str:
-    """Return what starts a job, from its JSON. A dash means that only `job run` starts it.
+    """Describe a job's trigger, given the job's JSON. A dash means that only `job run` starts the job.
 
     >>> trigger_text({"after": ["ingest", "clean"]})
     'after ingest, clean'
@@ -245,7 +245,7 @@ def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]
 
 @job.command(
     epilog='Each run gets its slot as PEERCRON_SLOT. The runs overlap only if the job has overlap = "allow". '
-    "This policy also decides whether regular slots wait or are skipped during the backfill."
+    "The overlap policy also decides whether regular slots wait or are skipped during the backfill."
 )
 @named("name")
 @click.option(
@@ -281,7 +281,7 @@ def backfill(name: str, from_: str, to: str, dry_run: bool, force: bool, at_once
     for slot in row["slots"]:
         click.echo(slot)
     result = "would be run" if dry_run else "will be run"
-    left_out = f"; {len(row['left_out'])} left out: succeeded or active" if row["left_out"] else ""
+    left_out = f"; {len(row['left_out'])} left out (already succeeded or still active)" if row["left_out"] else ""
     print_message(options, f"{counted(len(row['slots']), 'slot')} {result}{left_out}")
 
 
@@ -300,7 +300,7 @@ def pause(names: tuple[str, ...], for_: float | None, why: str | None) -> None:
 @named("names", nargs=-1, required=True, metavar="NAME…")
 @common()
 def resume(names: tuple[str, ...]) -> None:
-    """Resume paused jobs with their next slot. Slots that came due during the pause do not run."""
+    """Resume paused jobs. Each continues at its next slot. Slots that came due during the pause do not run."""
     _change_each(names, "resume", "resumed")
 
 
@@ -317,7 +317,8 @@ def _change_each(names: tuple[str, ...], action: str, result: str, body: Row | N
 def failback(name: str) -> None:
     """Move a standby job back to its first healthy node.
 
-    The next run goes there, without waiting for `failback_after`.
+    The nodes are ordered as in the job's `nodes` list. The job moves with its next run, without waiting for
+    `failback_after`.
     """
     options = options_of()
     row = options.post(job_path(name, ":failback"))

@@ -19,7 +19,7 @@ from peercron.units import counted
 if TYPE_CHECKING:
     from peercron.jobs_toml import JobsFile
 
-#: Even a busy node checks and applies jobs at this rate. Each job in a request adds 1/JOBS_PER_SECOND s to its timeout.
+#: Even a busy node checks and applies jobs at this rate. A request's timeout grows by 1/JOBS_PER_SECOND s for each job.
 JOBS_PER_SECOND = 200
 #: Actions that change something, and their signs in the output.
 _SIGNS = {"create": "+", "update": "~", "delete": "-"}
@@ -58,7 +58,7 @@ def plan_changes(options: Options, document: dict[str, Any], *, prune: bool) -> 
 
 
 def apply_changes(options: Options, document: dict[str, Any], *, prune: bool) -> dict[str, Any]:
-    """Apply a document, and return the response: `changes` is a list, and `changed` the number of changed jobs."""
+    """Apply a document, and return the response. Its `changes` lists the changes; `changed` counts changed jobs."""
     return _send(options, "/v1/apply", document, prune=prune, again=False)
 
 
@@ -151,7 +151,10 @@ def _value_text(value: object) -> str:
 
 
 def _counts(changes: Sequence[dict[str, Any]], form: str) -> str:
-    """Count the changed jobs. The form "to {}" gives "2 to create, 1 to delete", and "{}d" gives "2 created"."""
+    """Say how many jobs are created, updated and deleted.
+
+    `form` is a template for the verb: "to {}" gives "2 to create, 1 to delete", and "{}d" gives "2 created, 1 deleted".
+    """
     counts = ((action, sum(change["action"] == action for change in changes)) for action in _SIGNS)
     return ", ".join(f"{count} {form.format(action)}" for action, count in counts if count)
 
@@ -164,7 +167,7 @@ def _counts(changes: Sequence[dict[str, Any]], form: str) -> str:
 def export(**filters: str | None) -> None:
     """Print all jobs as a jobs.toml.
 
-    `peercron apply` of that file changes nothing. With -o json the output is JSON, which `apply` accepts, too.
+    If you pass the output to `peercron apply`, nothing changes. -o json prints JSON, which `apply` also accepts.
     """
     options = options_of()
     params = {key: value for key, value in filters.items() if value}
