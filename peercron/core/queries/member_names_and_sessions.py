@@ -17,7 +17,10 @@ def name_of(state: ClusterState, member_id: str) -> str:
 
 
 def name_to_store(state: ClusterState, member_id: str) -> str:
-    """Return the name of a member for a reason that `apply` stores. Release 0.2.0 stores the id of a removed member."""
+    """Return the member's name, for use in a reason that `apply` stores.
+
+    Below NAMES_LEVEL, return the id of a removed member instead, as release 0.2.0 does.
+    """
     return name_of(state, member_id) if state.level >= NAMES_LEVEL or member_id in state.members else member_id
 
 

@@ -17,9 +17,8 @@ WINDOW_DEFAULT_MS = 3_600_000
 class Gap:
     """A gap: a time in which nobody handled the slots of a job, for example because there was no leader.
 
-    One Fire command cannot list all slots of a long gap, so several commands do. The fields below count the slots of
-    the gap's other commands. With them, the misfire policy chooses the same slots as if one command had listed the
-    whole gap.
+    The slots of a long gap are split over several Fire commands. The fields count the slots before and after the
+    current command, so that the misfire policy chooses as if one command had listed the whole gap.
     """
 
     #: Number of slots that earlier commands have listed.
@@ -31,7 +30,7 @@ class Gap:
 
 
 def window_ms(misfire: Misfire, period_ms: int) -> int:
-    """Return how late a slot can still run: `misfire.window`, or else one hour or one period, whichever is longer."""
+    """Return how late a slot can still run. If `misfire.window` is not set, this is one period, but at least 1 hour."""
     return misfire.window_ms or max(WINDOW_DEFAULT_MS, period_ms)
 
 

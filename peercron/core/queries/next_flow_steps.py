@@ -29,14 +29,14 @@ class Decision(NamedTuple):
 def decide(require: Require, step: Step | None, before: Mapping[str, Step], awaited: int) -> Decision | None:
     """Decide whether a step runs or is skipped. Return None if it must still wait for earlier steps to end.
 
-    A step that has already run runs again only after all its earlier steps have run again. With
-    require = any_succeeded, it runs again as soon as one earlier step has a new success.
+    A step can run more than once in a flow. With require = any_succeeded, it runs again as soon as one earlier step has
+    a new success. Otherwise, it runs again only after all its earlier steps have run again.
 
     Args:
         require: the step's condition on the earlier steps.
         step: the step's newest run in this flow. None: the step has not run yet.
         before: the earlier steps that have begun, by job key.
-        awaited: the number of all earlier steps for which the step waits.
+        awaited: how many earlier steps the step waits for, including those that have not begun.
     """
     ends = new_ends(require, step, before)
     if require is Require.ANY_SUCCEEDED:
@@ -59,9 +59,8 @@ def decide(require: Require, step: Step | None, before: Mapping[str, Step], awai
 def new_ends(require: Require, step: Step | None, before: Mapping[str, Step]) -> dict[str, Step]:
     """Return the earlier steps that have ended, and whose outcomes this step has not used yet.
 
-    When a step runs or is skipped, it records the runs whose outcomes it used in `step.after`. From then on, this
-    function returns only newer runs of the same jobs. With require = any_succeeded, it also returns the runs of the
-    other earlier jobs.
+    Once a step has run or was skipped, `step.after` lists the runs whose outcomes it used. From then on, only newer
+    runs of the same jobs count. With require = any_succeeded, every run that is not in the list counts.
     """
     ended = {key: end for key, end in before.items() if end.ended_ms}
     if step is None:
@@ -78,8 +77,8 @@ def steps_to_retry(state: ClusterState, known: KnownFlow, start: str = "") -> li
     """Return the keys of the jobs that a retry of a flow runs again, in order.
 
     The retry runs the job with the key `start`, and all jobs after it. If `start` is empty, the retry runs the
-    unsuccessful jobs and all jobs after them. One of these jobs may also wait for a job that has no step in the flow
-    yet. That job is then added, with all jobs after it.
+    unsuccessful jobs and all jobs after them. If a job of the retry waits for a job that has no step in the flow yet,
+    the retry also runs that missing job and all jobs after it.
 
     A job is left out if it was deleted, or if a change of `after` has moved it to another flow.
     """

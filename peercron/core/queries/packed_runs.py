@@ -45,10 +45,10 @@ def _json(value: Any) -> str:
 
 
 def _fields_of(row: Shard | Attempt) -> list[Any]:
-    """Return the fields of a shard or an attempt.
+    """Return the values to pack for a shard or an attempt.
 
-    The packed bytes must be the same as on members that run release 0.2.0. That release writes every field that it
-    knows, so those fields are always returned. Newer fields at the end are left out if they have their default values.
+    The packed bytes must be the same as on members that run release 0.2.0. So every field of that release is included,
+    even if it has its default value. Newer fields at the end are left out if they have their default values.
     """
     values = [getattr(row, field.name) for field in fields(row)]
     for default in reversed(_unknown_to_0_2()) if isinstance(row, Attempt) else ():

@@ -18,14 +18,15 @@ from peercron.core.model.triggers import ManualTrigger, QueueTrigger
 from peercron.core.names import is_valid_name
 from peercron.core.reasons import coded
 
-#: From this feature level on, an item gets a new run if its old run still has a live attempt: see `run_to_continue`.
+#: From this feature level on, an item that was returned to its queue gets a new run if the old run is still running.
+#: See `run_to_continue`.
 RETURNED_ITEMS_LEVEL = 3
 
 
 def queue_index(state: ClusterState, key: str) -> QueueIndex:
     """Return the index of a queue's items. Items whose delay is over at `state.now_ms` count as ready.
 
-    If the table of items was replaced since the last call, this builds a new index.
+    The index is cached. It is rebuilt if `state.items[key]` has been replaced by another object.
     """
     items = state.items.get(key)
     if items is None:
@@ -39,7 +40,7 @@ def queue_index(state: ClusterState, key: str) -> QueueIndex:
 
 
 def posted_run(state: ClusterState, queue_key: str, item: Item) -> Run | None:
-    """Return the live run for which a job in mode queue created this item, or None if there is no such run."""
+    """Return the live run that this item stands for, or None. A job in mode queue creates one item for each run."""
     run = state.runs.get(item.key) if item.key else None
     return run if run is not None and run.posted == queue_key else None
 
@@ -96,7 +97,7 @@ def item_facts(state: ClusterState, run: Run) -> dict[str, Any]:
 
 
 def with_item(state: ClusterState, run: Run, task: Task) -> tuple[Task, dict[str, str]]:
-    """Return the task and the environment variables with which a run is started, so that it gets its queue item.
+    """Return the task and the environment variables that pass a run's queue item to the run.
 
     If the run has no item, return the unchanged task and no variables.
 

@@ -17,14 +17,14 @@ from peercron.core.model.runs import AttemptState, Run
 from peercron.core.reasons import coded
 
 FAILURES = frozenset({AttemptState.FAILED, AttemptState.TIMED_OUT})
-#: Limits of the pause after an attempt was lost. After a run's first lost attempt there is no pause, so that failover
-#: is fast. After the second, the pause is at most LOST_BASE_MS. Each further one doubles this limit, up to LOST_CAP_MS.
+#: Limits of the pause after an attempt was lost. After a run's first loss there is no pause, so that failover is fast.
+#: After the second loss, the pause is at most LOST_BASE_MS. Each further loss doubles this limit, up to LOST_CAP_MS.
 LOST_BASE_MS = 1_000
 LOST_CAP_MS = 60_000
-#: From this feature level on, the exception that is described at UNSTARTED_FREE applies.
+#: UNSTARTED_FREE applies from this feature level on. Below this level, all lost attempts count alike.
 UNSTARTED_LEVEL = 3
-#: If an attempt is lost before it starts, the next pause is not doubled. This exception applies to at most this many
-#: losses of a run. Further losses double the pause, because the node or the cluster probably has a lasting problem.
+#: A run can lose this many unstarted attempts without doubling its pause. Further losses double the pause, because the
+#: node or the cluster probably has a lasting problem.
 UNSTARTED_FREE = 6
 
 
@@ -97,7 +97,7 @@ def node_awaited_until_ms(shard: Run, now_ms: int) -> int:
     if last is None or last.state is not AttemptState.LOST or last.finished_ms is None:
         return 0
     retry, until_ms = shard.definition.retry, min(last.finished_ms, now_ms)
-    # Only started attempts count. A node that is being stopped can lose a second attempt, which it never starts.
+    # Count only started attempts: a node that is shutting down can be given one more attempt, which is lost unstarted.
     losses = sum(attempt.state is AttemptState.LOST and attempt.started_ms is not None for attempt in shard.attempts)
     for nth in range(max(1, losses), retry.max + 1):
         until_ms += min(retry.cap_ms, _growing_ms(retry, nth))

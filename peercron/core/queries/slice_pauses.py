@@ -1,4 +1,4 @@
-"""Mode slice with on_absent = skip: tells which pause caused a slot to be skipped, the job's or the cluster's."""
+"""Tells whether the job's pause or the cluster's pause skipped a slot. Only for mode slice with on_absent = skip."""
 
 from __future__ import annotations
 
@@ -28,6 +28,9 @@ def cluster_pause_after_ms(state: ClusterState, job: Job) -> int:
 
 
 def paused_entry(slot_ms: int, cluster_after_ms: int) -> SliceEntry:
-    """Return the entry of a slot in a pause. `cluster_after_ms` is the result of `cluster_pause_after_ms`."""
+    """Return the entry of a slot that is skipped because of a pause.
+
+    The reason is "cluster_paused" if the slot is after `cluster_after_ms`, and "job_paused" otherwise.
+    """
     reason = coded("cluster_paused") if slot_ms > cluster_after_ms else coded("job_paused")
     return SliceEntry(slot_ms, RunState.SKIPPED, reason)

@@ -1,7 +1,7 @@
 """Reasons: why something was refused, skipped or ended, as a code with its arguments.
 
-The replicated state keeps the code and the arguments. The sentence is made from them when a user asks for it. So a
-release can change a sentence, and the states of all members stay equal.
+The replicated state keeps the code and the arguments. They become a sentence only when a user reads the reason. So
+members of different releases have equal states, even if their sentences differ.
 
 Members of release 0.2.0 store sentences. So while a cluster is at feature level 2, all its members store the sentences
 of that release, which `texts_of_0_2` keeps.
@@ -206,8 +206,11 @@ def _argument(part: Any) -> Any:
 
 
 class _Number(int):
-    """A number in a sentence. The sentence can write milliseconds as a duration or as an instant: {0:duration} gives
-    1h30m, and {0:instant} gives 2026-12-24 07:00:00 UTC. {0:run|runs} gives "1 run" or "2 runs".
+    """An integer argument of a reason. It supports three more formats in placeholders.
+
+    {0:duration} shows milliseconds as a duration, such as 1h30m.
+    {0:instant} shows milliseconds as an instant, such as 2026-12-24 07:00:00 UTC.
+    {0:run|runs} shows a count, such as "1 run" or "2 runs".
     """
 
     def __format__(self, form: str) -> str:

@@ -4,8 +4,9 @@ A placeholder can have a singular and a plural: {0:run waits|runs wait} becomes 
 
 A code is never reused for something else once it is released, and its arguments keep their order.
 
-At feature level 2, the state stores whole sentences. They come from `texts_of_0_2`, or from here if that module lacks
-the code. So before you reword a sentence that level 2 can store, make sure that `texts_of_0_2` has the old one.
+At feature level 2, the state stores whole sentences. They come from `texts_of_0_2`. If a code is missing there, its
+sentence comes from here. So before you reword a sentence that level 2 can store, make sure that `texts_of_0_2` has the
+old wording.
 """
 
 # ruff: noqa: E501 - a text stays on one line, so that it can be searched for
@@ -69,7 +70,7 @@ TEXTS: Final[dict[str, str]] = {
     "next_item": "item {0} of queue {1} was next; the node was running {2:attempt|attempts} of the job (concurrency.per_node = {3})",
     "turn_only": "the only node in the rotation that can run the job now",
     "turn_first": "the first of {0} nodes in the rotation that can run the job now; next is {1}",
-    "turn_first_left": "the first of {0} nodes in the rotation that is preferred for this retry; next is {1}",
+    "turn_first_left": "the first node in the rotation ({0} nodes) that is preferred for this retry; next is {1}",
     "own_slice": "the slice belongs to this node",
     "fills_slice": "stands in for {0}, which owns the slice",
     "standby_first": "the first healthy node of {0}",
@@ -267,7 +268,7 @@ TEXTS: Final[dict[str, str]] = {
     "process_name_is_a_path": "{0}: must be a name, not a path",
     # Sessions and proposals.
     "own_session_only": "a member can open a session only for itself",
-    "too_many_results": "{0} results of this session have not been fetched, which is the limit",
+    "too_many_results": "this session has reached its limit of {0} unfetched results",
     "stale_proposal": "proposal {0} of session {1} of {2} is stale: the session is not open, or the result has already been fetched",
     "session_not_open": "session {0} is not the open session of {1}",
     "not_a_contender": "{0} is not asked to contend for run {1}",
@@ -347,7 +348,7 @@ TEXTS: Final[dict[str, str]] = {
     "visibility_range": "visibility: must be {0}, not {1} ms",
     "receive_max_range": "max: must be 1 to {1}, not {0}",
     "owner_length": "owner: must have at most {0} characters",
-    "stale_delivery": "delivery {0} no longer has this item: it was acknowledged, returned or deleted, or timed out",
+    "stale_delivery": "delivery {0} no longer has this item: the item was acknowledged, returned or deleted, or the delivery timed out",
     "nothing_to_take": "job {0} is paused, its queue is empty or its nodes are busy",
     "item_refused": "queue {0} refused the item of this run: {1}",
     "item_done_before": "item {1} of this run has left queue {0}: it was processed or became a dead letter",
@@ -381,7 +382,7 @@ TEXTS: Final[dict[str, str]] = {
     "after_cycle": "after: these jobs wait for each other: {0}",
     # Health checks.
     "too_many_reports": "reports: one command can have at most {0} reports",
-    "too_many_checked_jobs": "at most {0} jobs can have checks, or wait for a file, URL or port",
+    "too_many_checked_jobs": "at most {0} jobs in total can have checks or wait for a file, URL or port",
     "too_many_listeners": "at most {0} jobs can wait for {1}",
     # Leases.
     "client_session_ended": "client session {0} has ended",
@@ -397,7 +398,7 @@ TEXTS: Final[dict[str, str]] = {
     "address_taken": "{0} is the address of member {1}",
     "name_taken": "{0} is the name of the member at {1}",
     "name_invited": "{0} is the name of the member invited at {1}",
-    "too_many_members": "{0} members are in the cluster or invited, which is the limit",
+    "too_many_members": "the cluster has reached its limit of {0} members, including invited ones",
     "session_replaced": "session {0} of node {1} ended: the node has opened a new one",
     "session_expired": "session {0} of node {1} expired",
     "member_without_seat": "{0} ({1}) is not a member of this cluster",
@@ -454,7 +455,7 @@ TEXTS: Final[dict[str, str]] = {
     "not_a_snapshot": "the parts are complete, but they are not a snapshot",
     "restore_continues": "restore {0} continues",
     "restore_id_length": "restore_id: must have 1 to {0} characters",
-    "snapshot_too_large": "a snapshot must have at most {2} bytes in {3} parts, not {0:byte|bytes} in {1:part|parts}",
+    "snapshot_too_large": "the snapshot has {0:byte|bytes} in {1:part|parts}; the limits are {2} bytes and {3} parts",
     "restored_before": "this snapshot was restored here before; a restore by force replaces everything again",
     "parts_missing": "{0} of {1:part|parts} arrived, but this command needs {2}",
     "digest_differs": "the parts do not match the digest",

@@ -216,7 +216,7 @@ def _special_day(field: Field, text: str) -> str | None:
     if field is DAY_OF_MONTH and text == "L":
         return "L"
     if field is DAY_OF_MONTH and text == "LW":
-        return "31W"  # for croniter, this is the last weekday of the month
+        return "31W"  # for croniter, this is the last workday (Monday to Friday) of the month
     if field is not DAY_OF_WEEK:
         return None
     if nth := _NTH_WEEKDAY.fullmatch(text):

@@ -18,7 +18,7 @@ _GO_INTERVAL = re.compile(r"@every\s+(\S+)")
 _AWS = re.compile(r"cron\((.*)\)")
 #: systemd: "02:30", "*-*-* 02:30:00", "Mon..Fri 02:30".
 _SYSTEMD = re.compile(r"(?:([a-z]{3}(?:(?:\.\.|,)[a-z]{3})*) )?(?:\*-\*-\* )?(\d{1,2}):(\d\d)(?::00)?")
-#: A day of the week as a number, but not the step of `2/3` or the week of `2#1`.
+#: Matches the number of a weekday. A number after `/` (a step) or `#` (a week of the month) does not match.
 _WEEKDAY_NUMBER = re.compile(r"(?<![#/\d])[1-7](?!\d)")
 _LONG_NAME = re.compile(r"\b([A-Z]{3})[A-Z]+\b")
 #: Characters that word processors and web pages write instead of hyphens, stars, spaces and commas.
@@ -76,7 +76,7 @@ def _candidates(word: str) -> Iterator[tuple[str, str]]:
 def _with_question_mark(fields: list[str]) -> Iterator[tuple[str, str]]:
     """Translate an expression that contains `?`, which means "any day".
 
-    The position of the `?` tells Quartz, which begins with the seconds, from AWS, which begins with the minutes.
+    The position of the `?` shows the dialect, because Quartz begins with the seconds and AWS with the minutes.
     """
     if len(fields) in (6, 7) and "?" in (fields[3], fields[5]):
         yield _quartz(fields)

@@ -63,8 +63,8 @@ class Slots:
                 return change.at
             here, offset = change.at, change.after
             above = here + offset + self._dropped_after(change.repeated) - 1
-            # `wall` is the first match after `asked`. Search again if the clock was set back to a time before `asked`,
-            # or set forward past `wall`.
+            # The last search began at the local time `asked` and found `wall`. That result is out of date if the clock
+            # was set back to before `asked`, or set forward past `wall`.
             if above < asked or wall <= above:
                 asked, wall = above, self.local.wall_after(above)
         return None

@@ -1,4 +1,4 @@
-"""Says in words when a trigger fires.
+"""Describes the schedule of a trigger in words.
 
 The words show what an expression really means: for example, that `* */15 * * * *` fires 60 times in each matching
 minute, or that a day needs to match only one of two restricted day fields.
@@ -106,9 +106,10 @@ def likely_mistake(trigger: Trigger) -> str:
 
 
 def cron_in_words(expression: str, pick: Pick | None = None) -> str:
-    """Return in words when an expression fires, without the time zone. Raises ExpressionError if it cannot be parsed.
+    """Describe a cron expression in words, without the time zone. Raises ExpressionError if it cannot be parsed.
 
-    `pick` returns the number for the `H` of a field. Without `pick`, the text says only that `H` depends on the job.
+    An expression may contain `H`, a placeholder for a number that depends on the job. `pick` supplies that number.
+    Without `pick`, the description of such an expression names no times.
 
     >>> cron_in_words("*/15 8-18 * * 1-5")
     'every 15 minutes from 08:00 to 18:45, on Monday to Friday'

@@ -44,7 +44,7 @@ def is_quiet(hours: str, timezone: str, now_ms: int) -> bool:
 
 
 def last_time_of_day(text: str, timezone: str, now_ms: int) -> int:
-    """Return when it was last the time of day `text` in `timezone`, at or before `now_ms`.
+    """Return the last instant, at or before `now_ms`, at which the clock in `timezone` showed the time `text`.
 
     The result is in UTC milliseconds. It is 0 if `text` is not a time of day.
 

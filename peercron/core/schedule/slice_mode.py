@@ -192,9 +192,9 @@ def rearranged(slices: Slices, slice_ms: int, nodes: tuple[str, ...], now_ms: in
 
 
 def stands_for_all(entry: SliceEntry, after_ms: int) -> SliceEntry:
-    """Return a copy of the entry whose reason adds that it also covers all earlier slots since `after_ms`.
+    """Return a copy of the entry that also stands for all earlier slots since `after_ms`, and says so in its reason.
 
-    One entry covers them all because the ledger has no room for one entry per slot.
+    The ledger has no room for a separate entry for each of these slots.
     """
     return replace(entry, reason=coded("stands_for_all", entry.reason, after_ms))
 

@@ -14,8 +14,8 @@ other expression follows elapsed time: its defaults are skip and both. A trigger
 This is what Debian's cron does. The tests compare the slots with those of the package cronsim. Intended differences
 from cronsim:
 
-1. In cronsim, an expression with six fields is never fixed-time. Here it can be, like one with five. Then all its
-   skipped times make one slot, at the end of the gap.
+1. In cronsim, an expression with six fields is never fixed-time. Here it follows the same rule as one with five
+   fields. If it is fixed-time, all its skipped times make one slot, at the end of the gap.
 2. An expression that is not fixed-time has a slot at every instant whose local time matches, and no other slots.
    cronsim omits some slots on the day of a change that is not on the hour or not by whole hours (Lord Howe, Caracas).
    Where midnight is skipped, cronsim invents a slot (Beirut) or misses the day (Apia, 2010). Where midnight comes
@@ -55,7 +55,7 @@ from peercron.core.schedule.zones import DAY, next_change, similar_zone, zone_na
 RULES_KEPT = 8_192
 #: Maximum number of cached croniter objects. They search for the days of an expression.
 CALENDARS_KEPT = 4_096
-#: Maximum number of cached search results in each direction: the next matching day, and the previous one.
+#: Maximum number of cached results of `_next_day`, and also of `_previous_day`.
 DAYS_KEPT = 32_768
 #: The day (counted from 1970) on which the search for a matching date begins when an expression is validated. croniter
 #: searches 50 years, in which every possible date occurs. If it finds no match, the expression is invalid.
@@ -221,7 +221,9 @@ def _always(number: int, _: Field) -> int:
 
 
 def skipped_local_time(trigger: CronTrigger, uid: str, after_s: int, through_s: int) -> int | None:
-    """Return a local time of the schedule that a clock change skips, in seconds since 1970, or None if there is none.
+    """Return the first scheduled local time that does not exist because the clock is set forward.
+
+    The result is in seconds since 1970, or None if there is no such time between `after_s` and `through_s`.
 
     >>> berlin, year = CronTrigger("30 2 * * *", "Europe/Berlin"), 366 * 86_400
     >>> skipped_local_time(berlin, "", 1_797_552_000, 1_797_552_000 + year)  # 2027-03-28 02:30
