@@ -29,7 +29,7 @@ class Payload:
 
     @property
     def weight(self) -> int:
-        """Return the number of bytes that count towards the limit of all payloads."""
+        """Return the number of bytes that count towards the limit PAYLOADS_BYTES_MAX."""
         return self.size + PAYLOAD_ROW_BYTES
 
 
@@ -43,5 +43,5 @@ class PayloadUpload:
 
     @property
     def weight(self) -> int:
-        """Return the number of bytes that count towards the limit of all payloads."""
+        """Return the number of bytes that count towards the limit PAYLOADS_BYTES_MAX."""
         return sum(map(len, self.parts)) + PAYLOAD_ROW_BYTES

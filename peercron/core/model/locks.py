@@ -34,7 +34,7 @@ class Claim:
     owner: str
     #: How long a grant is valid without a renewal. 0: as long as the owner's client session or attempt lasts.
     ttl_ms: int
-    #: Id of the request, chosen by the client. Requests with the same id are the same claim.
+    #: Id of the request, chosen by the client. A request that repeats this id makes no second claim.
     request: str
     shared: bool = False
     #: How long the lock stays blocked after the grant is lost. A release frees the lock at once.
@@ -63,9 +63,8 @@ class Grant:
 
     claim: Claim
     granted_ms: int
-    #: A client may send AcquireLock several times for one claim. This is the log index of the latest of these commands.
-    #: If the client gives up an earlier request (ForsakeLock), the grant stays. The field is unused if the grant comes
-    #: from a job's `lock` setting.
+    #: Log index of the latest AcquireLock command for this claim (a client may send several). A ForsakeLock that names
+    #: an earlier index does not release the grant. Unused for grants from a job's `lock` setting.
     served: int
     #: Id of the waiter that got the grant. 0: the claim did not have to wait.
     waiter: int = 0
@@ -81,8 +80,8 @@ class Waiter:
     since_ms: int
     #: Index of the last AcquireLock command for this claim, as in `Grant.served`.
     served: int
-    #: The member through which a client waits, and the session of this member. When the session ends, the waiter is
-    #: removed. Empty and 0: the waiter is a run.
+    #: The member that handles the client's request, and that member's session. When the session ends, the waiter is
+    #: removed. Both fields are unset if the waiter is a run.
     member: str = ""
     session: int = 0
 
@@ -90,7 +89,7 @@ class Waiter:
     def is_run(self) -> bool:
         """Return whether the waiter is a run that waits for its job's lock.
 
-        Such a run gets the lock from the same command that grants its attempt.
+        Such a run gets the lock only when it is assigned to a node.
         """
         return bool(self.claim.run_id) and not self.claim.attempt
 

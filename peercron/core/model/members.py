@@ -57,7 +57,7 @@ class Configuration:
     """
 
     seats: tuple[Seat, ...] = ()
-    #: How often the cluster was recovered after the loss of its majority.
+    #: How many times the cluster was recovered after the loss of its majority.
     recoveries: int = 0
 
     def seat(self, id: str) -> Seat | None:  # noqa: A002 - named like the field of `Seat`

@@ -237,7 +237,7 @@ class QueueIndex:
 
         Args:
             item: the deleted item.
-            now_ms: the time of the last `release`.
+            now_ms: the time that was last passed to `release`.
         """
         if item.key:
             self.keys.pop(item.key, None)

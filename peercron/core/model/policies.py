@@ -53,7 +53,7 @@ class Misfire:
     """The rule for missed slots."""
 
     policy: MisfirePolicy = MisfirePolicy.LATEST
-    #: The longest delay after which a slot may still run. 0: one hour, or the time between two slots if that is longer.
+    #: How late a slot may be and still run. 0: one hour, or the time between two slots if that is longer.
     window_ms: int = 0
     #: With policy ALL: only the newest `max` missed slots run.
     max: int = 20
@@ -86,7 +86,7 @@ class Retry:
     base_ms: int = 10_000
     #: Longest pause.
     cap_ms: int = 300_000
-    #: True: each pause lasts a random time between half of its length and its full length.
+    #: True: each pause is shortened by a random amount of up to 50%.
     jitter: bool = True
     on: RetryOn = RetryOn.OTHER_NODE
 
@@ -165,7 +165,7 @@ class Keep:
 class OnAbsent(StrEnum):
     """The policy for the slices of a node that is offline."""
 
-    #: The slots of these slices get no run. In exchange, each node fires its own slots even without a quorum.
+    #: No other node takes over the slots, so they get no run. Each node fires its own slots, even without a quorum.
     SKIP = "skip"
     #: Another node takes over the slices. This needs a quorum.
     FILL = "fill"

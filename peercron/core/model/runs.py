@@ -36,7 +36,7 @@ class AttemptState(StrEnum):
     TIMED_OUT = "timed_out"
     CANCELLED = "cancelled"
     LOST = "lost"  # The attempt ended without a result; for example, its node went offline.
-    REFUSED = "refused"  # The node lacks the job's class, or lacks the application in which the job must run.
+    REFUSED = "refused"  # The node lacks the job's class or the application that must run the job.
 
 
 LIVE_ATTEMPT_STATES = frozenset({AttemptState.ASSIGNED, AttemptState.READY, AttemptState.STARTED})
@@ -133,8 +133,8 @@ class Run:
     barrier_by_ms: int = 0
     #: When the barrier opened. 0: it has not opened.
     opened_ms: int = 0
-    #: In mode queue, a run gets its own queue item, whose key is the run's id. This is the "namespace/name" of the
-    #: item's queue. Empty: the run has no such item. See `queries.queue_item_runs`.
+    #: Mode queue: "namespace/name" of the queue that holds the run's own item. The key of that item is the run's id.
+    #: Empty: the run has no such item. See `queries.queue_item_runs`.
     posted: str = ""
     #: Size of the payload of the webhook call that started the run. 0: no payload.
     payload_bytes: int = 0
@@ -153,7 +153,7 @@ class Run:
         """Return the attempt that explains the outcome. None: the run had no attempt.
 
         This is the last attempt whose outcome matches the run's outcome. If none matches, it is simply the last
-        attempt. The outcome matters in a run with shards, which can fail although its last shard succeeds.
+        attempt. The outcomes are compared because a run with shards can fail although its last shard succeeds.
         """
         tries = self.tries
         alike = [attempt for attempt in tries if attempt.state.value == self.state.value]

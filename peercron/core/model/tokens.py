@@ -62,7 +62,7 @@ class KnownTokens:
 
 
 def allowed(scopes: Iterable[Scope]) -> frozenset[Scope]:
-    """Return all scopes that these scopes include.
+    """Return the given scopes together with the scopes that they include.
 
     >>> sorted(map(str, allowed([Scope.DATA, Scope.RUN])))
     ['data', 'read', 'run']

@@ -96,7 +96,7 @@ class QueueTrigger:
 
 @dataclass(frozen=True, slots=True)
 class ProbeTrigger:
-    """A slot whenever a probe begins to pass. If the field `well` is False: whenever the probe begins to fail.
+    """Creates a slot whenever a probe begins to pass, or begins to fail. The field `well` says which.
 
     The probe runs on all nodes that may run the job. For a file probe, each node has its own result, and a change on
     one node is enough to create a slot. For all other probes, the majority of these nodes decides whether the probe

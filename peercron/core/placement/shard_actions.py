@@ -128,8 +128,8 @@ def at_barrier(state: ClusterState, shard: Run) -> bool:
 def shard_before(state: ClusterState, shard: Run) -> str:
     """Return the id of a sibling shard that must be placed before this shard, or "" if there is none.
 
-    A shard that waits at a barrier occupies capacity on its node until all its siblings are placed. On full nodes, two
-    runs could therefore deadlock. To prevent that, every run places its shards in the order of the member ids.
+    A shard that waits at a barrier occupies capacity on its node until all its siblings are placed. Two runs could
+    deadlock if each occupied a node that the other needs. So every run places its shards in the order of member ids.
     """
     if state.level < ROOM_LEVEL or not at_barrier(state, shard):
         return ""
@@ -275,7 +275,7 @@ def _contended(state: ClusterState, run: Run, definition: Definition, live: Sequ
 
 
 def _why_over(state: ClusterState, run: Run, definition: Definition, winner: Shard | None) -> str:
-    """Return why the contest is over, or "" if the next shard may run."""
+    """Return why no further shard may run in mode contend, or "" if the next shard may run."""
     if definition.losers is Losers.WAIT:
         return ""
     if winner is not None:

@@ -29,7 +29,7 @@ class LockPlanner:
         self._state.changed_locks = None
 
     def observe(self) -> None:
-        """Examine the locks that have changed, and some of those that existed before this planner."""
+        """Examine the changed locks, and the next batch of the locks that existed when this planner was created."""
         changed, self._state.changed_locks = self._state.changed_locks, {}
         for key in changed or ():
             self._schedule(key)

@@ -84,8 +84,8 @@ class Planner:
         `leading_since_ms`: when this node began to lead, or restored a snapshot as the leader (UTC). If a slot before
         this time was not fired, the planner assumes that the cluster had no leader when the slot was due.
 
-        `gathered_ms`: after it has fired slots, the planner waits this long before it fires more. Slots that become due
-        meanwhile are then fired in one batch.
+        `gathered_ms`: how long the planner waits after firing slots. Slots that become due meanwhile are then fired in
+        one batch.
         """
         self._state = state
         self._leading_since_ms = leading_since_ms
@@ -307,10 +307,10 @@ class Planner:
         return command
 
     def _waits_for_room(self, run_id: str, known: dict[str, set[str]] | None = None) -> bool:
-        """Return whether the run already waits for room in the queues of the right members, and so needs no PlaceRun.
+        """Return whether the run is already queued at the full members that could run it, and so needs no PlaceRun.
 
-        `known`: job uid -> the members that new runs of the job wait for. Several calls can share this cache, but only
-        while no member has room.
+        `known`: job uid -> the members that new runs of the job wait for. Several calls can share this cache as long as
+        all members are full.
         """
         state = self._state
         awaited = awaited_members(state, run_id)
@@ -331,7 +331,7 @@ class Planner:
     def _has_node(self, run_id: str) -> bool:
         run = self._state.runs[run_id]
         if run.state is RunState.RUNNING:
-            return True  # the run is already placed, but its barrier has timed out, which needs another PlaceRun
+            return True  # the run is already placed, but another PlaceRun must handle the timeout of its barrier
         job = self._state.jobs[run.job_uid]
         in_pool_queue = run_id in self._state.pool_lines.get(job.definition.pool, ())
         if waiter_id_of(self._state, job, run) and lock_taken(self._state, job, run):
@@ -340,7 +340,7 @@ class Planner:
             return False  # a larger pool or the end of another run unblocks the run
         before = shard_before(self._state, run)
         if before and before not in self._placing:
-            return False  # the shard `before` must be placed first, which then unblocks this shard
+            return False  # placing the sibling shard `before` unblocks this shard
 
         if run.parent and run.definition is not None and node_full(self._state, run.definition, run.member):
             # The shard's node already has as many attempts of the job as `per_node` allows. The shard waits until one
@@ -348,8 +348,8 @@ class Planner:
             # is due now.
             return bool(shard_problem(self._state, run.definition, run))
         if in_pool_queue or run.parent or blocks_free_lock(self._state, job, run):
-            # A placement is due even if no node can take the run. If the run is a shard, PlaceRun then moves or ends
-            # it. Any other run leaves its queue, so that it does not block the runs behind it.
+            # These runs need a PlaceRun even if no node can take them. In that case, PlaceRun moves or ends a shard.
+            # It removes any other run from the queue of its pool or lock, so that the runs behind it can start.
             return True
         return placement.placeable(self._state, job, run)
 

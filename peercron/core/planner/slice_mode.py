@@ -131,10 +131,10 @@ class SlicePlanner:
 def missing_slots(
     state: ClusterState, job: Job, now_ms: int, searched: dict[str, Searched]
 ) -> tuple[RecordSlices | None, int]:
-    """Find the due slots of a node that is not a member. Return (command that records them, time of the next search).
+    """Find due slots whose owners are not members. Return (command that records them, time of the next search).
 
-    One command covers only one node. The command is None if no such node has a due slot. The time is INSTANT_NEVER if
-    no such node has a future slot.
+    The command covers only one owner, and is None if none of these owners has a due slot. The time is INSTANT_NEVER if
+    none of them has a future slot.
 
     `searched`: node -> the part of the schedule in which earlier searches have found no slot of this node. This
     function updates it.
@@ -175,7 +175,7 @@ def _belongs(state: ClusterState, name: str) -> bool:
 
 
 def _paused_through_ms(state: ClusterState, job: Job, now_ms: int) -> int:
-    """Return until when the job or the cluster was paused. Slots up to this instant are skipped."""
+    """Return the last instant at which the job or the cluster was paused. Slots up to this instant are skipped."""
     if state.paused:
         return now_ms
     return max(job.paused_until_ms(now_ms), state.cursors[job.uid].paused_through_ms, state.paused_through_ms)

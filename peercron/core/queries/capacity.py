@@ -63,8 +63,8 @@ def room_on(state: ClusterState, member_id: str) -> int:
 def is_repeatable_call(run: Run) -> bool:
     """Return whether the run's attempts are HTTP or TCP calls that are made again if they are lost.
 
-    A node gets more of these at a time than of other attempts. Calls with at_most_once are not among them, because
-    a crash of the node would then end more runs that it had not made yet.
+    A node can be assigned more of these calls at a time than other attempts. Calls with at_most_once do not qualify:
+    if the node crashes, they are lost for good, even those that have not started.
     """
     definition = run.definition
     if definition is None or definition.guarantee is Guarantee.AT_MOST_ONCE:

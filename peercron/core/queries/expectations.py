@@ -70,9 +70,9 @@ def _lacks_success(state: ClusterState, job: Job, now_ms: int) -> bool:
         return False
     if len(recent) < len(state.ledger.get(job.uid, ())) or not recent:
         return True
-    # The ledger keeps only the newest entries, and all of them are newer than `since_ms`. So it may have dropped a
-    # success that was also after `since_ms`. Report a lack of success only if it is certain: either no run has ended
-    # since then, or the job's "failed" problem has been open ever since (a success would have closed it).
+    # The ledger does not reach back to `since_ms`, so it may have dropped a recent success. Report a lack of success
+    # only if it is certain: either no run has ended after `since_ms`, or the job's "failed" problem has been open the
+    # whole time (a success would have closed it).
     last = last_ended_run(state, job.uid)
     failing = state.problems.get(f"{ProblemKind.FAILED} {job.key}")
     if last is None or (last.finished_ms is not None and last.finished_ms < since_ms):

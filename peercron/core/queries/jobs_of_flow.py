@@ -1,4 +1,4 @@
-"""Finds out which jobs belong to the same flows, from the current `after` of all jobs."""
+"""Uses the jobs' current `after` settings to find out which jobs belong to the same flows."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from peercron.core.model.flows import FlowGraph
 
 
 def first_job(state: ClusterState, key: str) -> str:
-    """Return the key of the job whose runs begin the flows in which the job `key` is a step.
+    """Follow the `after` settings upstream from the job `key`, and return the key of the job that begins its flows.
 
     The result is `key` itself if that job has no upstream jobs, or if its upstream jobs belong to different flows.
     """

@@ -17,8 +17,8 @@ from peercron.core.reasons import coded
 #: feature level on, members tell them apart. In older levels, members repeat the bug on purpose, so that all members
 #: have the same state.
 DISTINCT_LEVEL: Final = 3
-#: From this feature level on, the first run in the queue of a free lock leaves the queue if no node can take the run.
-#: In older levels, such a run blocks the lock.
+#: From this feature level on, a run that no node can take leaves the queue of its lock when its turn comes. In older
+#: levels, such a run stays and blocks the free lock.
 BLOCKED_LEVEL: Final = 3
 
 
@@ -35,7 +35,7 @@ def can_grant(state: ClusterState, key: str, lock: Lock, claim: Claim) -> bool:
 def grant_due_ms(state: ClusterState, key: str) -> int | None:
     """Return when the next GrantLock command is due for this lock: 0 for now, or an instant.
 
-    Return None if no command is due before the lock or its queue changes.
+    Return None if there is nothing to do until the lock or its queue changes.
     """
     first = first_waiter(state, key)
     if first is not None and not first[1].is_run and can_grant(state, key, state.locks[key], first[1].claim):
@@ -47,7 +47,7 @@ def grant_due_ms(state: ClusterState, key: str) -> int | None:
 def grantable(state: ClusterState, key: str, most: int) -> int:
     """Return how many of the first waiters can get the lock now, at most `most`.
 
-    The result is 0 if the first waiter is a run, because a run gets the lock from the command that grants its attempt.
+    The result is 0 if the first waiter is a run, because a run gets the lock only when it is assigned to a node.
     """
     first = first_waiter(state, key)
     if first is None or first[1].is_run or not can_grant(state, key, state.locks[key], first[1].claim):

@@ -35,7 +35,7 @@ def shard_members(state: ClusterState, definition: Definition, run: Run, candida
 
 
 def substitute(state: ClusterState, definition: Definition, shard: Run, taken: Collection[str]) -> str:
-    """Choose a replacement for a shard's member that cannot run the shard. Return its id, or "" if there is none.
+    """Choose another member to take over the shard. Return the id of that member, or "" if there is none.
 
     A shard can move only in a job with `count`, where any member may do the work. The members whose ids are in `taken`
     are not chosen, because they already have or had a shard of this run.

@@ -72,7 +72,7 @@ def _stay_or_fail_back(state: ClusterState, job: Job, order: Sequence[Member], i
 
 
 def _hold(state: ClusterState, definition: Definition, member: Member) -> str:
-    """Return the reason why the job does not return to this member yet: it has not been healthy for long enough."""
+    """Return why the job stays where it is: this member has not been healthy long enough to get the job back."""
     history = health_history(state, definition, member)
     needed_ms = hold_ms(definition, history.falls)
     name, well_s = member.info.name, (state.now_ms - history.well_ms) // 1_000
