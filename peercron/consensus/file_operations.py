@@ -30,8 +30,8 @@ T = TypeVar("T")
 class Disk(Protocol):
     """Reads and writes the files of one folder.
 
-    An OSError in the journal stops the node, because its log may be incomplete. There is one exception: if one of the
-    TRANSIENT_ERRORS prevents a new segment, the node continues and tries again later.
+    If the journal gets an OSError, the node stops, because the log may be incomplete. But if one of the
+    TRANSIENT_ERRORS keeps the journal from creating a new segment, the node continues and tries again later.
     """
 
     def names(self) -> list[str]: ...
@@ -176,7 +176,7 @@ class FolderDisk:
 
 
 def _free(fd: int) -> None:
-    """Shorten a removed file in steps until it is empty, and close it."""
+    """Free the disk space of a removed file that is still open: truncate it step by step, then close it."""
     size, pause = os.fstat(fd).st_size, threading.Event()
     while size > 0:
         size = max(0, size - FREED_AT_ONCE)

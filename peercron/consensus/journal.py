@@ -29,10 +29,10 @@ FORMAT: Final = 2
 #: Each snapshot begins a new segment. The last entries that the snapshot covers are copied into this segment, for
 #: followers that lag a little. This is the maximum number of such entries.
 TAIL_ENTRIES_MAX: Final = 2_000
-#: Size limit for the same entries: no more are copied once they add up to this many bytes.
+#: Once the copied entries (see TAIL_ENTRIES_MAX) add up to this many bytes, no more are copied.
 TAIL_BYTES_MAX: Final = 1 << 20
-#: Name of a file that marks the journal as incomplete. The file is created before a torn tail is cut. After the cut, an
-#: _INCOMPLETE record in the journal replaces the file.
+#: Name of a file that marks the journal as incomplete. It is created before a partly written last frame is cut off, and
+#: removed once the journal itself holds an _INCOMPLETE record.
 INCOMPLETE_MARK: Final = "wal-in-doubt"
 #: The newest segment is copied in parts of this many bytes when the journal is opened.
 COPIED_AT_ONCE: Final = 1 << 20
@@ -197,7 +197,7 @@ class Journal:
             self._entries = list(tail)
 
     def drop_old_segments(self) -> None:
-        """Remove all segments except the newest one, and the entries that only the removed segments hold."""
+        """Remove all segments except the newest. Drop from memory the entries that only the removed segments held."""
         while len(self._segments) > 1:
             self._disk.remove(self._segments[0])
             del self._segments[0]

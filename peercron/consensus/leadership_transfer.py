@@ -24,7 +24,7 @@ from peercron.core.model.members import Role
 
 #: Maximum time for which a leading witness holds back proposals while it transfers the leadership.
 WITNESS_HOLD_S: Final = 0.5
-#: After a failed transfer, the witness accepts proposals for this time. Then it tries again.
+#: Pause between a witness's failed transfer and its next try. Meanwhile the witness accepts proposals.
 WITNESS_PAUSE_S: Final = 0.5
 #: A leader whose clock may be wrong transfers the leadership. Meanwhile it holds back proposals for at most this long.
 CLOCK_HOLD_S: Final = 1.0

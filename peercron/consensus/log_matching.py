@@ -1,7 +1,7 @@
-"""Log matching: which entries of an append message a follower takes, decided before pysyncobj sees the message.
+"""Log matching: decides which entries of an append message a follower takes, before pysyncobj sees the message.
 
-On its own, pysyncobj cuts off and rewrites all entries after `prevLogIdx`, even those that match. It also takes a
-commit index from messages that prove nothing about the log. So this module selects the new entries, and pysyncobj gets
+On its own, pysyncobj cuts off and rewrites all entries after `prevLogIdx`, even those that match. It also accepts the
+leader's commit index without proof that the two logs match. So this module selects the new entries, and pysyncobj gets
 only these. The log is cut only at a conflict of terms, and never at or below the commit index (Raft, figure 2,
 AppendEntries 3 and 4).
 """
@@ -31,7 +31,7 @@ class Log(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Accept:
-    """Decision to pass `entries` to the kernel, which acknowledges them. All are new and follow index `previous`."""
+    """Result of `reconcile`: the kernel must append the new `entries` after index `previous` and acknowledge them."""
 
     previous: int
     previous_term: int
@@ -41,7 +41,7 @@ class Accept:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """Decision to append no entries: pass only the commit index to the kernel, and then answer the leader.
+    """Result of `reconcile` if there is nothing to append: pass `commit` to the kernel, then answer the leader.
 
     `next_index`: the next entry that this member needs from the leader. `matched`: whether this member's log is known
     to match the leader's before that entry.

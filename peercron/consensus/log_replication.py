@@ -56,7 +56,7 @@ class FollowerReplication:
         if leader != kernel.leader:
             self._reads.fail_forwarded()
             return None
-        # A heartbeat that changes nothing and needs no answer only resets the election time-out. That needs no step.
+        # If a heartbeat changes nothing and asks for no answer, it only resets the election time-out: skip the step.
         return NO_STEP if message["quiet"] and kernel.commit == commit and not kernel.journal.dirty else None
 
     def _append(self, peer: str, message: Message, decision: log_matching.Accept) -> None:

@@ -76,7 +76,7 @@ class ProposalQueue:
             self._kernel.append(pack((BATCH_FORMAT, stamp_ms, payloads)))
             if any(member != self._kernel.me for member in members):
                 # Followers sent some of these commands. A follower answers its client only when it has applied the
-                # command. So the leader must tell the followers at once when this entry is committed.
+                # command. So the leader must announce the commit of this entry without delay.
                 self._kernel.await_entry(index)
 
     def _enqueue(self, peer: str, items: Iterable[tuple[int, bytes]]) -> None:

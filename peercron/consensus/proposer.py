@@ -114,7 +114,7 @@ class Proposer:
         return future
 
     def send(self, now_s: float) -> None:
-        """Send the proposals that were not sent yet. Call it in each turn in which there is a leader."""
+        """Send the unsent proposals. While there is a leader, call this before each turn of the consensus loop."""
         if self._unsent:
             seqs, self._unsent = self._unsent, []
             self._send_seqs(seqs, now_s)

@@ -27,7 +27,7 @@ from peercron.errors import TooOld
 
 SYNCOBJ_SHA256: Final = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
 
-#: Private methods of pysyncobj that this module overrides, and `__onMessageReceived`, which it only calls.
+#: Private methods of pysyncobj that this module relies on. It calls `__onMessageReceived` and overrides the others.
 #: test_pysyncobj_seams.py checks that each of them exists.
 SEAMS: Final = (
     "_SyncObj__applyLogEntries",
@@ -46,15 +46,14 @@ MODULE_SEAMS: Final = ("createJournal", "createPoller", "monotonicTime", "pickle
 APPEND_BYTES_MAX: Final = 512 << 10
 #: The leader pauses sending entries to a follower while this many bytes of commands await its acknowledgement.
 WINDOW_BYTES_MAX: Final = 4 << 20
-#: All followers must acknowledge at least every n-th heartbeat, where n is this number. The other heartbeats need an
+#: At least one in this many heartbeats must be acknowledged by all followers. The other heartbeats need an
 #: acknowledgement only from followers that may lack entries.
 ACKNOWLEDGE_EVERY: Final = 4
 #: A leader sends a new commit index together with the next entries. If it has no entries to send within this time, it
 #: sends the index alone. If a follower waits for a committed entry, the leader sends the index at once.
 ANNOUNCE_AFTER_S: Final = 0.002
-#: Once a step has applied entries of this many bytes, the other entries wait for the next step. Between two steps the
-#: event loop handles heartbeats and lease renewals. The size of an entry is its length plus the extra bytes that
-#: `KernelCallbacks.apply` returns for it.
+#: A step stops applying entries after this many bytes, so that the event loop can handle heartbeats and lease renewals.
+#: The size of an entry is its length plus the extra bytes that `KernelCallbacks.apply` returns.
 APPLY_BYTES_MAX: Final = 16 << 10
 
 
@@ -80,7 +79,7 @@ class KernelCallbacks(Protocol):
         """Return the length of an election time-out that begins now, for example after a message of the leader."""
 
     def apply(self, index: int, term: int, command: bytes) -> int:
-        """Apply an entry, and return its extra cost in bytes. Length plus extra cost counts towards APPLY_BYTES_MAX."""
+        """Apply an entry. Return how many bytes to count towards APPLY_BYTES_MAX in addition to the entry's length."""
 
     def apply_configuration(self, index: int, command: bytes) -> None: ...
     def needs_acknowledgements(self) -> bool:
@@ -125,7 +124,7 @@ class _Random:
 
 
 class PeerNode(Node):  # type: ignore[misc]  # pysyncobj is untyped
-    """A member as an object of pysyncobj.
+    """Represents a member in pysyncobj.
 
     Its hash is the same in every process, so that a set of members also has the same order in every process.
     """
@@ -253,7 +252,7 @@ class Kernel(upstream.SyncObj):  # type: ignore[misc]
     # Input of the kernel.
 
     def set_time(self, now_s: float) -> None:
-        """Set the time of this turn, in monotonic seconds, and let pysyncobj use this kernel's random generator."""
+        """Set the current time, in monotonic seconds, and let pysyncobj use this kernel's random generator."""
         self.now_s = now_s
         _globals.now_s, _globals.rng = now_s, self._rng
 
@@ -297,7 +296,7 @@ class Kernel(upstream.SyncObj):  # type: ignore[misc]
         self._SyncObj__onMessageReceived(self._node(peer), message)
 
     def deliver_ack(self, peer: str, message: dict[str, Any]) -> None:
-        """Pass a follower's acknowledgement to pysyncobj, but keep it from resending entries that are in flight."""
+        """Pass a follower's acknowledgement to pysyncobj. Do not let pysyncobj resend entries that are in flight."""
         node = self._followers[peer]
         was_next = self._SyncObj__raftNextIndex[node]
         self.deliver(peer, message)
@@ -327,7 +326,10 @@ class Kernel(upstream.SyncObj):  # type: ignore[misc]
         return entry
 
     def tick(self) -> None:
-        """Campaign if that is due, and commit and apply entries. A leader then sends its followers what is new."""
+        """Start an election if one is due, then commit and apply entries.
+
+        A leader also sends its followers the new entries or the new commit index.
+        """
         self._onTick(0.0)
         if not self.is_leader:
             return
@@ -350,7 +352,7 @@ class Kernel(upstream.SyncObj):  # type: ignore[misc]
     def campaign_by(self, deadline_s: float) -> None:
         """Shorten the election time-out, if necessary, so that it ends by `deadline_s`."""
         # pysyncobj campaigns only if the time-out ended strictly before the current time. Subtract 1 ms, so that
-        # this member already campaigns in a turn at exactly `deadline_s`.
+        # a `tick` at exactly `deadline_s` already starts the campaign.
         self._SyncObj__raftElectionDeadline = min(self.election_deadline_s, deadline_s - 0.001)
 
     def forget_leader(self) -> None:

@@ -23,7 +23,7 @@ class ReadIndex:
     #: Tokens of the reads that arrived since the last step.
     _new: list[int] = field(default_factory=list)
     _new_urgent: bool = False
-    #: Number of the newest step that was assigned to an urgent read.
+    #: The highest step number that `assign_step` has given to an urgent read.
     _urgent_step: int = 0
     #: (step that a majority must have seen, read index, token), in the order of the steps.
     _waiting: list[tuple[int, int, int]] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""Replica: the consensus of one member, as a step function. The caller provides storage, messages and time.
+"""Replica: runs the Raft protocol for one member, step by step. The caller provides storage, messages and time.
 
 One turn: `receive` the messages that arrived, `propose` commands, then `step`. The caller sends the `early` messages,
 flushes the journal, and only then sends the `late` ones and acts on the rest of the output. So term, vote and entries
@@ -39,15 +39,15 @@ from peercron.core.model.members import Configuration, Seat
 from peercron.errors import TooOld
 from peercron.wire.untyped_msgpack import unpack
 
-#: `raft.APPLY_BYTES_MAX` limits how many bytes one step applies. Each command counts towards that limit with its length
-#: plus this many bytes, because many small commands are more work than one large command.
+#: `raft.APPLY_BYTES_MAX` limits how many bytes one step applies. For that limit, each command counts as this many bytes
+#: longer than it is, because many small commands are more work than one large command.
 COMMAND_COST_BYTES: Final = 512
 #: Interval of the steps of a non-voting member while no message arrives. Such a member has no election time-out.
 NO_VOTE_STEP_S: Final = 1.0
 
 
 class Replica:
-    """The consensus of one member.
+    """Runs the Raft protocol for one member.
 
     Args:
         me: this member's id. The log and the snapshots name the other members.
@@ -118,7 +118,10 @@ class Replica:
     # Methods to call between two calls of `step`.
 
     def start_as_possible_copy(self, now_s: float) -> None:
-        """Vote with care for COPY_S, because the data directory may be a copy whose original still runs."""
+        """For the next COPY_S seconds, vote as if the journal were incomplete.
+
+        Call this if the data directory may have been copied from a member that is still running.
+        """
         self._election_rules.may_be_copy_until_s = now_s + COPY_S
 
     def connected(self, peer: str, now_s: float) -> None:
@@ -187,7 +190,7 @@ class Replica:
     # Running a step.
 
     def step(self, now_s: float, wall_ms: int, *, late: bool = False) -> Output:
-        """Run the step that ends a turn, and return its output.
+        """Run one step and return its output. Call it after `receive` and `propose`, to end the turn.
 
         Args:
             now_s: monotonic seconds.

@@ -29,11 +29,11 @@ SNAPSHOT_PER_JOURNAL: Final = 16
 #: A member is catching up if it still has to apply more than this many committed entries. It should apply them before
 #: it writes a snapshot: the snapshot does not cover them, so they would be written to the journal a second time.
 BEHIND_MAX: Final = 16
-#: The journal limit is this many times higher for a member that is catching up, and for a leader that sends a snapshot
-#: to a follower. So both write their next snapshot later. If the leader wrote a new snapshot during a download, the
+#: The journal limit is multiplied by this factor to delay the next snapshot. This happens while a member is catching
+#: up, and while a leader sends a snapshot to a follower. If the leader wrote a new snapshot during the download, the
 #: follower would have to start over, and a slow follower might never catch up.
 BEHIND_FACTOR: Final = 4
-#: After a leader has sent a chunk of a snapshot, BEHIND_FACTOR applies to its journal limit for this long.
+#: A leader counts as sending a snapshot (see BEHIND_FACTOR) if it has sent a chunk within this time.
 INSTALL_S: Final = 10.0
 #: The journal limit of a leader with followers is multiplied by this factor. So the leader writes its snapshot later
 #: than the followers, which helps if the members share a disk.
@@ -132,10 +132,10 @@ class Snapshotter:
         log.info("snapshot_written", extra={"index": info.index, "bytes": info.size})
 
     def _next_piece(self, blocks: Iterator[bytes]) -> bytes:
-        """Return the blocks of the next slice; empty when there are no more."""
+        """Take blocks until SLICE_S or SLICE_BYTES is reached, and return them joined. Returns b"" if none are left."""
         pieces: list[bytes] = []
         size, until_s = 0, self._clock.monotonic() + SLICE_S
-        for block in blocks:  # the first block is always taken, because an empty slice means the end of the state
+        for block in blocks:  # always take at least one block, because an empty result ends the snapshot
             pieces.append(block)
             size += len(block)
             if size >= SLICE_BYTES or self._clock.monotonic() > until_s:

@@ -38,7 +38,7 @@ KEEP_ALIVE_S: Final = 1.0
 UNPROVEN_MAX: Final = 64
 #: Maximum number of guests: nodes that belong to no cluster yet.
 GUESTS_MAX: Final = 8
-#: Code of a rejection because another process seems to use a copy of the peer's data directory.
+#: Rejection code: another process seems to use a copy of the peer's data directory.
 COPIED: Final = "copied"
 
 
@@ -206,7 +206,7 @@ class Transport:
         """Register a new connection. Returns False if this transport is closing.
 
         If too many peers have not yet proven that they have the cluster's secret, the oldest of their connections is
-        closed. Members send their proof at once, so idle connections of strangers cannot lock them out.
+        closed. A member sends its proof at once, so strangers cannot lock a member out with idle connections.
         """
         if self.closing:
             return False

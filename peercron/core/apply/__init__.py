@@ -1,12 +1,13 @@
 """Apply commands to a `ClusterState`.
 
-A refused command has no effect, with two exceptions: a late result of a lost attempt is noted on the attempt, and a bug
-can stop a command halfway.
+A refused command has no effect, except in two cases:
+- If a node reports the result of an attempt that already counts as lost, the result is still noted on the attempt.
+- If a bug stops a command halfway, the changes made until then remain.
 
 The outcome depends only on the state, the command and `now_ms`.
 
-If a command grants an attempt, a lock or a delivery, the command's index becomes the fencing token. So a command can
-make only one grant.
+If a command assigns an attempt, grants a lock or delivers a queue item, the command's index becomes the fencing
+token. Tokens must be unique, so a command can make only one such grant.
 """
 
 from __future__ import annotations
@@ -260,7 +261,7 @@ def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
 
 
 def in_level(verdict: Verdict, level: int) -> Verdict:
-    """Return the verdict with a refusal's reason in the form that this feature level stores: a code or a sentence."""
+    """If the verdict is a refusal, convert its reason to the form used at this feature level: a code or a sentence."""
     if type(verdict) is Refused:
         return replace(verdict, detail=stored(level, verdict.detail))
     return verdict
@@ -317,8 +318,8 @@ def _open_session(state: ClusterState, proposal: Proposal, command: OpenSession,
 def _raise_floor(state: ClusterState, proposal: Proposal, results: dict[int, Verdict]) -> None:
     """Drop the results that the sender no longer needs: those with a sequence number below `proposal.floor`.
 
-    The floor may rise by far more than the number of stored results. In that case, the function iterates over the
-    stored results instead of over the sequence numbers between the old and the new floor.
+    The gap between the old and the new floor can be huge. So the function loops over that gap or over the stored
+    results, whichever is shorter.
     """
     old, new = state.floors[proposal.member], min(proposal.floor, proposal.seq)
     if new <= old:

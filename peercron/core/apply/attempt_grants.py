@@ -22,16 +22,17 @@ from peercron.core.reasons import coded, stored
 NEXT_GRANT = coded("waits_for_grant")
 #: From this feature level on, an attempt records why its node was chosen.
 WHY_LEVEL = 2
-#: From this feature level on, a waiting run leaves the queues of its pool and its lock if its job is changed to mode
-#: `parallel` or `contend`, because the run's shards join these queues instead. At older levels, the run stays in the
-#: queues and can block other runs.
+#: A job can change to mode `parallel` or `contend` while its run waits in the queue of a pool or a lock. From this
+#: feature level on, the run then leaves the queue, because its shards join the queue instead. At older levels, the run
+#: stays in the queue and can block other runs.
 SHARED_LEVEL = 3
 
 
 def held_up(state: ClusterState, job: Job, run: Run) -> str:
     """Return why the run must wait, or "" if it needs nothing but a free node.
 
-    A run that is split into shards waits only for jitter or a retry pause, because the attempts belong to its shards.
+    A run that is split into shards waits only for jitter or a retry pause. It makes no attempts of its own, so the
+    other HURDLES apply only to its shards.
     """
     hurdles = (start_delay,) if is_shared(job, run) else HURDLES
     return next(filter(None, (hurdle(state, job, run) for hurdle in hurdles)), "")
@@ -51,8 +52,8 @@ def _node_before(state: ClusterState, job: Job, run: Run) -> str:
     return coded("shard_before", name_to_store(state, before.member)) if before is not None else ""
 
 
-#: Checks for whether a run must wait, in the order in which they are called. Each returns the reason to wait, or "" if
-#: it finds none.
+#: Functions that check whether a run must wait, in the order in which they are called. Each returns the reason to wait,
+#: or "" if it finds none.
 HURDLES: tuple[Callable[[ClusterState, Job, Run], str], ...] = (
     start_delay,
     job_full,
@@ -64,10 +65,9 @@ HURDLES: tuple[Callable[[ClusterState, Job, Run], str], ...] = (
 
 
 def wait(state: ClusterState, run: Run, reason: str, busy: Collection[str] = ()) -> None:
-    """Record that the run waits, and why. If it waits for a pool, a lock or room on a node, it joins the queue of that
-    pool, lock or node.
+    """Record that the run waits, and why. If it waits for a pool, a lock or a busy node, it joins the matching queue.
 
-    `busy`: ids of the members on which the run waits for room.
+    `busy`: ids of the members that the run waits for because they have no free capacity.
     """
     state.unplaced.setdefault(run.id, state.index)
     kept = stored(state.level, reason)

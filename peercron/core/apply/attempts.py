@@ -1,4 +1,4 @@
-"""Attempts: the reports of their nodes, and retries after a failure or a loss."""
+"""Applies the reports that nodes send about attempts, and retries a run after a failed or lost attempt."""
 
 from __future__ import annotations
 
@@ -252,8 +252,8 @@ def _queue_lost_shard(state: ClusterState, shard: Run, definition: Definition) -
     """Queue a lost shard of a parallel run for another attempt.
 
     If `substitute` names another node, the shard moves there. Otherwise the shard stays on its node. If that node is
-    offline, the shard waits for it, at most as long as all its remaining retry pauses together. If the node is still
-    offline then, `settle` ends the shard as lost.
+    offline, the shard waits one retry pause for each retry that it has left. If the node is still offline after the
+    last pause, `settle` ends the shard as lost.
     """
     pause_ms = retries.pause_after_loss_ms(shard, state.level)
     member = state.members.get(shard.member)
@@ -313,6 +313,6 @@ def _queue_again(state: ClusterState, run: Run, pause_ms: int) -> None:
     state.record_event("run", "retrying", run.job_key, run=run.id, attempt=last.n, reason=ended)
     if state.statistics is not None:
         state.statistics.retried(last)
-    # Do not start a lost or refused shard here. All callers call `advance` next, which starts the shard when it is due.
+    # A lost or refused shard is started by `advance` once it is due. All callers call `advance` after this function.
     if not run.parent or last.state in retries.FAILURES:
         take_turn(state, state.jobs[run.job_uid], queued)

@@ -57,9 +57,7 @@ def set_channel(state: ClusterState, command: SetChannel) -> Verdict:
 
 
 def delete_channel(state: ClusterState, command: DeleteChannel) -> Verdict:
-    """Delete a channel. The command is refused while the channel is in use, by a job or for alerts about the cluster
-    itself.
-    """
+    """Delete a channel. Refuse if a job uses the channel, or if alerts about the cluster are routed to it."""
     name = command.name
     if name not in state.channels:
         return refuse(state.index, Refusal.NOT_FOUND, "no_channel", name)
@@ -97,9 +95,9 @@ def begin_message(state: ClusterState, command: BeginMessage) -> Verdict:
 
 
 def record_delivery(state: ClusterState, command: RecordDelivery) -> Verdict:
-    """Record whether a message was sent. `through`: the number of the last notice in the message.
+    """Record whether a message was sent, and return how many notices were removed from the channel's queue.
 
-    Returns how many notices were removed. A success removes the notices of the message. A failure removes the notices
+    If the message was sent, remove its notices: those up to number `through`. If sending failed, remove the notices
     that have waited longer than NOTICE_AGE_MS_MAX.
     """
     channel, waiting = state.channels.get(command.name), state.notices.get(command.name, {})
@@ -131,8 +129,9 @@ def record_delivery(state: ClusterState, command: RecordDelivery) -> Verdict:
 
 
 def record_ping(state: ClusterState, command: RecordPing) -> Verdict:
-    """Record that a job's `ping` URL was requested for a run. If a later run has succeeded meanwhile, the ping for the
-    later run stays pending.
+    """Record that the leader has requested a job's `ping` URL to report a successful run.
+
+    If a later run has succeeded meanwhile, the ping for that run stays pending.
     """
     if state.pings.get(command.job_uid) == command.run_id:
         del state.pings[command.job_uid]

@@ -32,10 +32,10 @@ ALERTS_LEVEL = 3
 FAILURES = frozenset({RunState.FAILED, RunState.TIMED_OUT, RunState.LOST})
 #: Problems that end when the job succeeds.
 _ENDED_BY_SUCCESS = (ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.NO_SUCCESS)
-#: If a problem whose kind is in _CAN_BE_BRIEF ends within this time, its notices are withdrawn, unless one was sent
-#: already.
+#: A problem is brief if it ends within this time and its kind is in _CAN_BE_BRIEF. The notices of a brief problem are
+#: withdrawn, unless one was sent already.
 BRIEF_MS = 60_000
-#: Kinds of problems to which BRIEF_MS applies: MISSED, and every kind whose subject is not a job.
+#: Kinds of problems to which BRIEF_MS applies: MISSED, and all kinds that are not about a job.
 _CAN_BE_BRIEF = frozenset({ProblemKind.MISSED, *ProblemKind}) - (OF_JOBS - {ProblemKind.MISSED})
 
 
@@ -64,7 +64,7 @@ def note_run(state: ClusterState, run: Run) -> None:
 
 
 def note_missed_slot(state: ClusterState, job_uid: str, run_id: str, reason: str) -> None:
-    """Open the problem MISSED of a job, because a slot got no run."""
+    """Open a MISSED problem for the job, because one of its slots got no run."""
     job = state.jobs.get(job_uid)
     if job is not None and state.level >= ALERTS_LEVEL:
         open_problem(state, ProblemKind.MISSED, job.key, run_id=run_id, reason=reason)
@@ -82,7 +82,7 @@ def note_flow(state: ClusterState, job: Job, *, run_id: str, reason: str) -> Non
 
 
 def note_node(state: ClusterState, name: str, *, lost: bool) -> None:
-    """Open the problem NODE_LOST of a node, or close it when the node has a session again."""
+    """Open a NODE_LOST problem for the node, or close that problem when the node has a session again."""
     if state.level < ALERTS_LEVEL:
         return
     if lost:
@@ -222,7 +222,7 @@ def _begin_of(problem: Problem) -> _Begin:
 
 
 def _waiting_notices(state: ClusterState, channel: str) -> dict[_Begin, list[int]]:
-    """Return the problems whose OPENED notice still waits to be sent, each with the numbers of its waiting notices."""
+    """Return problem -> numbers of its waiting notices. Lists only problems whose OPENED notice is still waiting."""
     found: dict[_Begin, list[int]] = {}
     for number, notice in state.notices.get(channel, {}).items():
         begin = _begin_of(notice.problem)
