@@ -11,11 +11,11 @@ from peercron.errors import ConfigError, Problem
 from peercron.text_decoding import TextError, decode_text, with_newlines
 
 _LONG_WEEKDAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
-#: Matches a date that begins with the year, such as 2026-1-5, 2026/01/05 or 2026.01.05. The time of midnight may
-#: follow, as in "2026-01-05 00:00:00".
+#: Matches a date that begins with the year, such as 2026-1-5, 2026/01/05 or 2026.01.05. A time may follow, but only
+#: midnight, as in "2026-01-05 00:00:00".
 _YEAR_FIRST = re.compile(r"(\d{4})([-/.])(\d{1,2})\2(\d{1,2})(?:[ T]00:00(?::00(?:\.0+)?)?Z?)?", re.ASCII)
-#: Day first, with dots between the numbers: 5.1.2026, or 5.1. for each year. Slashes are not accepted here, because
-#: 5/1/2026 means January 5 in some countries and May 1 in others.
+#: Matches a date that begins with the day, such as "5.1.2026" or "5.1." (every year). Slashes are not accepted,
+#: because 5/1/2026 means January 5 in some countries and May 1 in others.
 _DAY_FIRST = re.compile(r"(\d{1,2})\. ?(\d{1,2})\. ?(\d{4})?", re.ASCII)
 _RANGE = re.compile(r"\s*(?:\.\.|…|–)\s*")
 _SEPARATOR = re.compile(r"[;,\t]")
@@ -29,7 +29,7 @@ _LAST_DAY = re.compile(r"\b(?:end|to|until|till|last|bis|ende)\b", re.IGNORECASE
 
 
 def parse_rules(data: bytes, name: str) -> list[str]:
-    r"""Return the rules of a calendar file. Ignores text after #, and text beside a date in a table.
+    r"""Return the rules of a calendar file. Ignores comments (#), and labels next to a date.
 
     Raises ConfigError, which lists every invalid line. `name` is the name of the file.
 
@@ -100,8 +100,8 @@ def _describes(weekday: str, dates: list[str]) -> bool:
 def _first_and_last(first: str, last: str, header: str) -> list[str]:
     """Return the rules for all days from `first` to `last`, the two dates of a table row.
 
-    Two equal or consecutive dates are always accepted. A longer range is accepted only if both dates have a year and
-    `header` has a column name such as "end". Otherwise raises ValueError, because two single days may be meant.
+    If there are days between the two dates, the row could mean a range or two single days. It counts as a range if
+    both dates have a year and `header` has a column name such as "end". Otherwise raises ValueError.
     """
     is_yearly = _is_yearly(first)
     begin, end = (date.fromisoformat(f"{_LEAP_YEAR}-{day}" if is_yearly else day) for day in (first, last))
@@ -115,8 +115,8 @@ def _first_and_last(first: str, last: str, header: str) -> list[str]:
     if _LAST_DAY.search(header):
         return [f"{first}..{last}"]
     raise ValueError(
-        f"has two dates; write {first}..{last} if they are the first and the last day of a range, or each day on a "
-        "line of its own"
+        f"has two dates; write {first}..{last} if they are the first and the last day of a range; otherwise write "
+        "each day on a line of its own"
     )
 
 

@@ -27,7 +27,7 @@ async def in_daemon_thread(
     """
     if not _free.acquire(blocking=False):
         raise OSError(
-            f"not started, because {THREADS_MAX} earlier mails, commands or reads of files have not ended: "
+            f"not started, because {THREADS_MAX} earlier mails, commands or file reads have not ended: "
             "check the mail server, the commands and the network disks"
         )
     loop, done = asyncio.get_running_loop(), asyncio.get_running_loop().create_future()

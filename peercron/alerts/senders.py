@@ -26,8 +26,8 @@ from peercron.core.model.alerts import Channel, ChannelKind
 SEND_S: Final = 20.0
 #: Additional time for each notice in a message, because PagerDuty gets each notice in a request of its own.
 NOTICE_S: Final = 0.5
-#: Maximum number of notices in a message to PagerDuty. PagerDuty accepts 120 requests a minute. Each notice is
-#: a request, and the pause between two messages is usually a minute.
+#: Maximum number of notices in a message to PagerDuty. Each notice takes one request, and a channel usually gets at
+#: most one message a minute. So this value stays below PagerDuty's limit of 120 requests a minute.
 PAGERDUTY_NOTICES_MAX: Final = 100
 #: Replaces the secret of a channel in answers and errors.
 HIDDEN: Final = "(secret)"
@@ -82,7 +82,7 @@ async def send(outbox: Outbox, channel: Channel, message: Message) -> str:
 async def _without_secret(channel: Channel, text: str) -> str:
     """Hide the secret of a channel in a text, and also long parts of the secret.
 
-    The secret is the URL or key in the channel's file. A URL's host name is hidden only as part of the whole URL.
+    The secret is the URL or key in the channel's file. The URL's host name stays visible where it appears alone.
     """
     if channel.file:
         with suppress(OSError, ValueError):

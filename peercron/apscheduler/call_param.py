@@ -17,8 +17,9 @@ from peercron.embedded.node import module_name
 def describe_call(function: Callable[..., object] | str, args: Iterable[object], kwargs: Mapping[str, object]) -> str:
     """Return a function call as JSON text. A `FunctionCall` job gets this text as its param `call`.
 
-    `function`: a function, or its name as "module:function". Raises ValueError if another process could not make this
-    call, or if the function does not take these arguments.
+    `function` is a function, or its name as "module:function".
+
+    Raises ValueError if the arguments do not fit the function, or if another process could not make the call.
     """
     target = function if isinstance(function, str) else target_of(function)
     if ":" not in target:

@@ -33,9 +33,9 @@ KEPT: Final = timedelta(days=1)
 PAUSE_MAX: Final = timedelta(milliseconds=PAUSE_MS_MAX)
 #: Reason for the pause of a job that waits for its `start_date`.
 WAITS_FOR_START: Final = "its start_date has not come"
-#: A job that waits for its `start_date` is resumed this long before that date. The cluster measures a pause from
-#: the arrival of the request. So without this margin, the pause would end slightly after `start_date`, and the job
-#: could miss its first slot. A run for a slot before `start_date` does not call the function.
+#: A job that waits for its `start_date` is resumed this long before that date. Without this margin, the job could miss
+#: its first slot, because the cluster times a pause only from the arrival of the request. Resuming early is harmless:
+#: a run for a slot before `start_date` does not call the function.
 PAUSE_MARGIN: Final = timedelta(seconds=10)
 #: When no job has changed for this long, the scheduler deletes jobs that will not run again.
 CLEANUP_S: Final = 3_600.0
@@ -104,7 +104,7 @@ class NodeThread:
             self._thread.join(STOP_S)
 
     def _run(self) -> None:
-        # A new Gunicorn worker looks like the master until it is ready. Wait for that before starting the node.
+        # In a new Gunicorn worker, `is_master` stays true until the worker is ready. Start the node only after that.
         while gunicorn_processes.is_master():
             if self._stopping.wait(RETRY_S):
                 return
@@ -119,8 +119,8 @@ class NodeThread:
             node.stop()
             return
         client = SyncClient(node.urls)
-        # At exit, Python calls `self.stop` before the exit handler that stops the node. So the node is still running
-        # when the last changes are sent.
+        # Exit handlers run in reverse order, and the node has already registered its own. So `self.stop` sends the
+        # last changes while the node is still running.
         call_at_exit(self.stop)
         output = _OutputPrinter(node) if self._show_output else None
         try:

@@ -29,8 +29,8 @@ def crontab() -> None:
 #: The words to print for the result of converting a crontab line. A result that is not listed is printed as it is.
 _RESULT_TEXTS = {"differs": "imported with differences", "cannot": "not imported", "never": "not imported"}
 
-#: `crontab check` prints this warning if any job lacks background = "keep". The conversion sets that key for commands
-#: such as nohup, but it does not recognize every command that starts a daemon.
+#: A job that starts a daemon needs background = "keep". The conversion sets it for commands such as nohup, but does
+#: not recognize every daemon. So `crontab check` prints this warning if any job lacks the setting.
 _BACKGROUND = 'processes that are still alive when their run ends are killed, unless background = "keep"'
 
 
@@ -42,7 +42,7 @@ def _file_options(command: Command) -> Command:
             "--system/--of-user",
             "system",
             default=None,
-            help="Whether FILE has a user before each command, like /etc/crontab, or is the crontab of one user.  "
+            help="Format of FILE. A system crontab like /etc/crontab names a user before each command.  "
             "[default: depends on path and content]",
         ),
         click.option(
@@ -134,7 +134,7 @@ def import_(
     file: str, apply_jobs: bool, dry_run: bool, paused: bool, prune: bool, owner: str | None, skip: bool, yes: bool,
     **about: Any,
 ) -> int:  # fmt: skip
-    """Convert FILE to a jobs.toml and print it, or apply its jobs. Notes about single lines go to stderr."""
+    """Convert FILE to a jobs.toml and print it, or apply its jobs. Notes on the lines of FILE go to stderr."""
     from peercron.cli.crontab_import import Import
     from peercron.cli.read_crontab import read_crontab
     from peercron.jobs_toml import to_toml

@@ -86,7 +86,7 @@ class Import:
     def _check_nodes(self, existing: Sequence[Row]) -> None:
         """Raise ConfigError if this import and the previous one both use --node, but have no node in common.
 
-        The file may then be the crontab of another host.
+        The file may then come from another host, and its import would replace the jobs of the previous host.
         """
         nodes = {node for job in self.crontab.report.jobs for node in job.get("nodes", ())}
         rows = [row for row in existing if row.get("owner") == self.owner and row.get("nodes")]
@@ -167,7 +167,7 @@ class Import:
 
 
 def _warn_of_background(jobs: Sequence[dict[str, Any]]) -> None:
-    """Warn that these jobs are imported without `background = "keep"`. Uses stderr, so it shows in every format."""
+    """Warn on stderr, whatever the output format, that these jobs are imported without `background = "keep"`."""
     names = ", ".join(job["name"] for job in jobs if job.get("background") == "keep")
     if names:
         what = f'background = "keep" is left out of {names}: it needs peercron 0.3.0 or newer on all members'

@@ -85,9 +85,8 @@ def _count(findings: list[Row]) -> str:
 def _check_members(options: Options, members: list[Row], asked: str) -> Iterable[tuple[Row | None, list[Finding]]]:
     """Check all members in parallel. Returns (report, findings) for each member.
 
-    The report is what the member says about itself. The findings are the problems in reaching or asking the member.
-
-    The report is None if the member has not sent one. It is also None for `asked`, the node that has already reported.
+    The report is the member's own diagnosis, or None if it sent none. The findings describe failures to reach or ask
+    the member. The node `asked` has already reported, so it is not asked again.
     """
     from concurrent.futures import ThreadPoolExecutor
 
@@ -148,9 +147,7 @@ def _check_peer_port(row: Row) -> list[Finding]:
         what = f"cannot connect from here to {row['address']}: {error.strerror or error}"
         if row["state"] in ("leader", "follower", "learner"):
             what = f"{what}; the other members can connect"
-            return [
-                note("peer_port", f"node {row['name']}", what, "nothing to do if a firewall is meant to block this")
-            ]
+            return [note("peer_port", f"node {row['name']}", what, "nothing to do if the port is blocked on purpose")]
         advice = "check that the node runs, and that its port is open for the other members"
         return [critical("peer_port", f"node {row['name']}", what, advice)]
     return []

@@ -49,8 +49,8 @@ _ADVICE = {
     "busy": "try again in a moment",
     "deadlock": "release the locks that you hold, and try again",
     "unauthenticated": (
-        "pass an access token with --token-file FILE, PEERCRON_TOKEN_FILE or PEERCRON_TOKEN; with the secret of the "
-        "nodes you can create one: `peercron token create NAME --scope admin --secret-file FILE`"
+        "pass an access token with --token-file FILE, PEERCRON_TOKEN_FILE or PEERCRON_TOKEN; you can create a token "
+        "with the secret of the nodes: `peercron token create NAME --scope admin --secret-file FILE`"
     ),
     "locked": "wait longer with --wait, or see who holds the lock: `peercron lock show NAME`",
     "unknown_outcome": "first check whether the change was made, and repeat it only if not",
@@ -84,7 +84,7 @@ def exit_code(error: PeercronError) -> int:
 
 
 def print_error(error: PeercronError, options: Options) -> None:
-    """Print an error to stderr: as JSON if results are JSON, otherwise one line for each problem, then the advice."""
+    """Print an error and its advice to stderr. If the output format is JSON, print the error as JSON instead."""
     if options.output in ("json", "jsonl"):
         problems = error.problems if isinstance(error, ConfigError) else ()
         errors = [{"path": problem.path, "message": problem.message} for problem in problems]

@@ -40,7 +40,7 @@ UNDEFINED: Final[Any] = object()
 PEERS: Final = "127.0.0.1:7400"
 #: Prefix of the keys in a dictionary of settings.
 PREFIX: Final = "apscheduler."
-#: To save memory, a scheduler forgets jobs whose `run_date` has passed, but only if it has at least this many jobs.
+#: A scheduler with at least this many jobs saves memory by forgetting those whose `run_date` has passed.
 PRUNED_JOBS_MIN: Final = 1_000
 
 log = logging.getLogger("peercron.apscheduler")

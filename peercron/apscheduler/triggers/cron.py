@@ -86,8 +86,8 @@ def _days(text: str) -> tuple[str, str]:
         else:
             days.append("L" if part == "last" else part)
     if days and weekdays:
-        # The job must run when either the day or the weekday matches. But cron requires both to match if one of them
-        # begins with *. So write 1-31 instead of *.
+        # The parts of `text` are alternatives, so one matching field must be enough. But if a field begins with *,
+        # cron requires both fields to match. So write 1-31 instead of *.
         days = [re.sub(r"^\*", "1-31", day) for day in days]
     return ",".join(days) or "*", ",".join(weekdays) or "*"
 

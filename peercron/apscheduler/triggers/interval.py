@@ -10,8 +10,8 @@ from peercron.apscheduler.triggers.base import BaseTrigger, Time, Zone, optional
 class IntervalTrigger(BaseTrigger):
     """Runs a job at a fixed interval.
 
-    APScheduler counts the intervals from the start of the program. This trigger does not, so all processes agree on
-    when the job runs.
+    APScheduler counts the intervals from the start of the program. This trigger counts them from a fixed time
+    (`start_date`, or 1970-01-01), so all processes agree on when the job runs.
     """
 
     def __init__(

@@ -17,7 +17,7 @@ from peercron import parent_process
 from peercron.client import Connection
 from peercron.errors import PeercronError
 
-#: Ports of the first node, if they are free. This HTTP port is the CLI's default, so commands need no --addr.
+#: Default ports of the first node. The CLI connects to FIRST_HTTP_PORT by default, so commands need no --addr.
 FIRST_PEER_PORT = 7_400
 FIRST_HTTP_PORT = 8_400
 #: When the demo ends, each node has this long to stop after SIGTERM. Then it gets SIGKILL.

@@ -10,7 +10,7 @@ from peercron.units import parse_instant_ms
 
 
 def start_of(attempt: dict[str, Any]) -> str:
-    """Return the start time of an attempt. If it never started, return when it ended, or else when it was assigned."""
+    """Return the start time of an attempt. Falls back to its end time, then to the time of its assignment."""
     return str(attempt["started_at"] or attempt["finished_at"] or attempt["assigned_at"])
 
 

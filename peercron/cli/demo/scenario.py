@@ -109,7 +109,7 @@ class Scenario:
 
     def _print_members(self, took_s: float) -> None:
         leader = self._status()["leader"]
-        # Right after the start only the leader knows the states of the other nodes.
+        # Right after the start, only the leader knows the states of the other nodes.
         status = next(node for node in self.demo_nodes if node.name == leader).get("/v1/status") or self._status()
         pids = {node.name: node.process.pid for node in self.demo_nodes if node.process is not None}
         for member in sorted(status["members"], key=lambda member: str(member["name"])):

@@ -29,7 +29,7 @@ from peercron.units import counted
 
 
 def _not_empty(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
-    """Refuse an empty value, which often comes from an unset shell variable. It must not count as an omitted option."""
+    """Refuse an empty value. Otherwise an unset shell variable would silently select the option's default."""
     if value is not None and not value.strip():
         raise click.BadParameter("must not be empty", ctx, param)
     return value
@@ -52,7 +52,7 @@ def flow() -> None:
     """Show, retry and cancel flows.
 
     A flow is a run and all runs that it starts through `after`. A nightly chain of jobs makes one flow per night.
-    NAME is the job that began the flow, the job of one of its steps, or the id of a flow.
+    NAME is the name of any job in the flow, or the id of the flow.
     """
 
 
@@ -169,7 +169,7 @@ def _nodes(step: Row) -> str:
 
 
 def _result(step: Row) -> str:
-    """Return the reason for a step's state or, if there is none, the result that the step passes to later steps."""
+    """Return the reason for a step's state. If the step has no reason, return its result, which later steps receive."""
     return step["reason"] or ", ".join(f"{key}={_short(value)}" for key, value in (step["result"] or {}).items()) or "–"
 
 
@@ -213,7 +213,7 @@ def retry(name: str, slot: str | None, start: str | None, dry_run: bool) -> None
 def _step_named(row: Row, name: str) -> str:
     """Add the namespace to the name of a step, if the user has left it out.
 
-    Returns `name` unchanged unless it matches exactly one step of the flow.
+    If `name` matches no step or several steps of the flow, it is returned unchanged.
     """
     names = [short_name(step["job"]) for step in row["steps"]]
     alike = [each for each in names if each.rpartition("/")[2] == name]
@@ -221,7 +221,7 @@ def _step_named(row: Row, name: str) -> str:
 
 
 def _with_advice(options: Options, error: Refused, name: str, tried: Row) -> Refused:
-    """Return the error for a refused retry. If the flow is still live or has succeeded, add advice where possible."""
+    """Return the error for a refused retry. If the flow is unfinished or has succeeded, add advice where possible."""
     is_live = tried["finished_at"] is None
     if error.code != "conflict" or not (is_live or tried["state"] == "succeeded"):
         return error

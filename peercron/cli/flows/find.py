@@ -41,7 +41,7 @@ def find_flow(options: Options, name: str, slot: str | None, *, state: str = "")
 
 
 def find_live_flow(options: Options, name: str, slot: str | None) -> Row:
-    """Return the live flow of a job. If `name` is the id of a flow, return that flow, whatever its state is.
+    """Return a job's live (queued or running) flow. If `name` is the id of a flow, return that flow in any state.
 
     Without a slot, raises Conflict if the job has several live flows, because the user may not mean the newest.
     """

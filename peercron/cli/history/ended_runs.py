@@ -11,7 +11,7 @@ from peercron.cli.pagination import pages
 
 
 def print_history(options: Options, filters: dict[str, Any], count: int | None) -> None:
-    """Print the runs and slots that the filters select: first the active runs, then all others, both newest first.
+    """Print the runs and slots that the filters select, newest first. Active runs come before all others.
 
     If a part of the history is missing, say so.
     """

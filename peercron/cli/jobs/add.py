@@ -46,7 +46,7 @@ A job has more settings than these options. Write them into a jobs.toml, and use
     "--queue",
     metavar="QUEUE",
     help="Run once for each item of this queue. A node runs one item at a time. With --mode queue, "
-    "each slot of the schedule adds an item to the queue.",
+    "the job's own schedule fills the queue: one item per slot.",
 )
 @click.option(
     "--tz",
@@ -121,7 +121,7 @@ A job has more settings than these options. Write them into a jobs.toml, and use
 @click.option(
     "--misfire-window",
     metavar="DURATION",
-    help="How late a slot may still run if it came due while there was no leader.  [default: 1h, or the time "
+    help="After a time without a leader, a slot may run at most this late.  [default: 1h, or the time "
     "between two slots if that is longer]",
 )
 @click.option("--lock", metavar="NAME", help="Hold this lock while an attempt runs.")
@@ -135,7 +135,7 @@ A job has more settings than these options. Write them into a jobs.toml, and use
 def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     """Add a job.
 
-    It runs CMD, a --shell line, an HTTP call or a Python class. Without --schedule, --every, --at, --after or --queue
+    It runs CMD, a --shell line, an HTTP call or a Python class. Without --schedule, --every, --at, --after or --queue,
     the job runs only when `job run` starts it.
     """
     options = options_of()
