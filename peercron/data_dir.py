@@ -17,8 +17,8 @@ from peercron.errors import ConfigError, DataDirError, Problem, TooOld
 from peercron.full_disk_errors import disk_full
 
 FORMAT: Final = 2
-#: The file with this node's own secret, which is used if the cluster has no shared secret. It then signs the
-#: credentials that the node accepts from root and from runs, so a user who can read the file can act as root here.
+#: The file with this node's own secret. If the cluster has no shared secret, this secret signs the HTTP credentials of
+#: root and of runs. Any user who can read the file can then send requests to this node as root.
 OWN_SECRET: Final = "root.secret"
 OWN_SECRET_BYTES: Final = 32
 #: A session number is `count * SESSION_STEP + random part`, where `count` is the number of sessions so far. Because of
@@ -26,10 +26,10 @@ OWN_SECRET_BYTES: Final = 32
 SESSION_STEP: Final = 1_000_000
 #: If a file with this name exists, the directory must not be used any more. The file contains the reason.
 RETIRED: Final = "retired"
-#: File with a random id, which the kernel creates at each boot.
+#: At each boot, the kernel puts a new random id into this file.
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
-#: Maximum number of tries to lock the node's directory, and the pause between two tries. A try can fail because an
-#: application locks the directories of its nodes for a moment to see which nodes run (`embedded.address_claims`).
+#: Maximum number of tries to lock the node's directory, and the pause between two tries. One try is not enough: an
+#: application with embedded nodes takes this lock for a moment to test whether a node runs (`embedded.address_claims`).
 LOCK_TRIES, LOCK_PAUSE_S = 10, 0.02
 #: Advice for users with a damaged data directory.
 REJOIN_ADVICE: Final = (
@@ -182,8 +182,8 @@ class DataDir:
     def was_moved(self) -> bool:
         """Return whether the directory was copied, or the machine restarted, since the identity was written.
 
-        Call this before the next `write`. After a copy, the attempts of the previous start may still be alive on the
-        machine that has the original.
+        Call this before the next `write`. If the directory is a copy, the original node and its attempts may still be
+        running on another machine.
         """
         last = json.loads(self._load() or "{}").get("place")
         return last is not None and last != self._place()

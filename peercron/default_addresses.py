@@ -35,8 +35,8 @@ def application_addresses() -> tuple[str, ...]:
 def default_addresses() -> tuple[str, ...]:
     """Return the HTTP addresses at which a node of this host may listen.
 
-    Usually this is DEFAULT_ADDRESS. If port 8400 is bound only to IP addresses other than 127.0.0.1, return those
-    addresses instead.
+    Usually the result is just DEFAULT_ADDRESS. But a program may listen on port 8400 without being reachable at
+    127.0.0.1. The result then has the addresses at which that program listens.
     """
     hosts = {host for table in ("tcp", "tcp6") for host in _listening_hosts(Path("/proc/net", table))}
     if not hosts or any(host.is_unspecified or str(host) == "127.0.0.1" for host in hosts):

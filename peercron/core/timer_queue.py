@@ -9,8 +9,8 @@ from heapq import heapify, heappop, heappush
 class TimerQueue:
     """Keys, each with the instant at which it is due. Putting a key again changes its instant.
 
-    This is a heap. Old entries of moved and dropped keys stay in it until they reach the top or outnumber the valid
-    ones.
+    This is a heap. Changing or dropping a key leaves a stale entry in it. Stale entries are removed when they reach the
+    top, or when they outnumber the valid entries.
 
     >>> timers = TimerQueue([(30, "b"), (20, "a")])
     >>> timers.put("b", 10)

@@ -41,7 +41,7 @@ class CommandText:
     task: dict[str, Any]
     #: How the job differs from what cron does.
     differences: tuple[str, ...] = ()
-    #: Notes for the writer of the line: effects that may be unintended, and what some versions of cron refuse.
+    #: Warnings that the command may not work as its writer intended, or that some versions of cron refuse it.
     remarks: tuple[str, ...] = ()
 
 

@@ -27,11 +27,12 @@ class HostTimezone:
 
 
 def host_timezone(environment: Mapping[str, str], root: Path = Path("/")) -> HostTimezone:
-    """Return the time zone of this host, which cron uses.
+    """Return the time zone that cron uses on this host.
 
-    If /etc/localtime is a link, the link names the zone. If it is a copy, the name comes from /etc/timezone or from the
-    zone with the same content. If /etc/localtime is UTC or missing, as in many containers, the variable TZ overrides
-    it.
+    The name of the zone depends on /etc/localtime:
+    - If it is a link, the name comes from the link's target.
+    - If it is a copy of a zone file, the name comes from /etc/timezone or from the zone with the same content.
+    - If it is UTC or missing, as in many containers, the variable TZ takes precedence.
 
     Raises ConfigError if the zone cannot be determined, or if TZ and /etc/localtime contradict each other.
     """

@@ -51,9 +51,9 @@ class Source:
         return (head + path)[:NAME_LENGTH_MAX]
 
     def may_have_had(self, owner: str) -> bool:
-        """Return whether an earlier import of this file may have given its jobs `owner` instead of `self.owner`.
+        """Return whether `owner` may be a former value of `self.owner`, written by an earlier import of this file.
 
-        This happens if release 0.2.0 made that import, or if it ran in a container with another host name.
+        The value differs if that import used release 0.2.0, or ran in a container with another host name.
         """
         if owner.startswith(_SCHEME):
             host = self.other_host(owner)
@@ -79,8 +79,8 @@ class Adoption:
     taken_over: Mapping[str, str]
     #: Keys of existing jobs whose lines are no longer in the file.
     gone: tuple[str, ...]
-    #: Keys of jobs that match no line of the file and have an uncertain origin: an earlier import of this file, or the
-    #: crontab of another host or user. The import does not change them.
+    #: Keys of jobs that match no line of the file, but may come from an earlier import of it. The import does not
+    #: change them, because they may also come from the crontab of another host or user.
     left_alone: tuple[str, ...]
     #: Other hosts from which a crontab with the same path and user was imported.
     other_hosts: tuple[str, ...] = ()
@@ -99,8 +99,8 @@ def adopt(jobs: Sequence[dict[str, Any]], existing: Sequence[Row], source: Sourc
         for row in existing
         if row.get("owner") == owner or (source.may_have_had(row.get("owner", "")) and _may_run_on(row, nodes))
     }
-    # First find the jobs of unchanged lines. They have the same names as before, even if a setting above the line, such
-    # as SHELL, has changed the command. `pop` removes them from `earlier`, so that no changed line gets their names.
+    # First match by name. An unchanged line yields the same job name as before, even if a setting such as SHELL has
+    # changed. `pop` removes each matched job from `earlier`, so that a changed line cannot match it too.
     found = {n: earlier.pop(key_of(job)) for n, job in enumerate(jobs) if key_of(job) in earlier}
     by_work: dict[_Work, list[Row]] = {}
     for row in earlier.values():
@@ -138,8 +138,7 @@ def _may_run_on(row: Row, nodes: list[str] | None) -> bool:
     return not nodes or row.get("nodes", nodes) == nodes
 
 
-#: Namespace, user and command of a job. If a line of the crontab has changed, its job keeps the name of the earlier job
-#: with the same three values.
+#: Namespace, user and command of a job. A re-import uses these values to find the existing job of a changed line.
 _Work = tuple[str, str, str]
 
 

@@ -31,9 +31,9 @@ class LocalAddresses(NamedTuple):
 async def listen_for_members(address: str, members: Iterable[str], listen: Callable[[str], Awaitable[None]]) -> None:
     """If `address` has a name that resolves to loopback, also listen on addresses that other hosts can reach.
 
-    These are the addresses from which this host reaches the members. The function tries again until it has resolved the
-    names of all members and listens on each of these addresses. An `address` that is meant for this host only, such as
-    localhost:8400, is left alone.
+    For each member, the node listens on the local address from which this host reaches that member. If resolving a name
+    or listening fails, the function retries until it succeeds. It does nothing if `address` is meant for this host
+    only, such as localhost:8400.
 
     Args:
         address: HOST:PORT at which the node already listens.

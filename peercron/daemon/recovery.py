@@ -97,8 +97,8 @@ class SurvivingMember:
     def force_new_cluster(self) -> None:
         """Make this member the only one of a new cluster. The new cluster has all entries of the member's log.
 
-        The identity is written before the log, so that this member can never lead the old cluster alone. If this
-        process is killed in between, the recovery must be repeated.
+        The new cluster id is saved first, and the new configuration second. In the other order, a crash between the two
+        writes would let this member lead the old cluster alone. After a crash, the recovery must be repeated.
         """
         configuration = self._alone()
         self._data_dir.remove_note(RETIRED)

@@ -75,8 +75,8 @@ SEED_TIMEOUT_S: Final = 10.0
 SEED_PAUSE_S: Final = 1.0
 #: Pause between two tries to create the first token.
 FIRST_TOKEN_PAUSE_S: Final = 0.2
-#: How long a node waits for another node to create the first token. It waits only if the cluster's log began before its
-#: own first start. If the cluster still has no token after this time, the node stops requiring one.
+#: With --first-token, a new node may find that its cluster already exists. It then waits this long for another node to
+#: create the first token. If the cluster still has no token, the node accepts requests without one.
 FOUNDING_S: Final = 30.0
 #: With --expect, a founder exits if no leader is elected within this time after its start. At its next start it looks
 #: up the founders in DNS again, because some of them may have been replaced.

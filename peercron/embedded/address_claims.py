@@ -20,8 +20,8 @@ from peercron.core.limits import MEMBERS_MAX
 
 #: A node's HTTP port is its peer port plus this offset. `peercron node` has the same default.
 HTTP_OFFSET: Final = 1_000
-#: Maximum number of searches for a free address of a voter. A free address can seem taken, because other processes lock
-#: its file for a moment to see whether the address is free.
+#: How many times a process tries to claim each voter address. One try is not enough: a free address seems taken for a
+#: moment while another process tests its lock.
 TRIES: Final = 10
 #: The setting that an error message suggests if another application on this host uses the node's port.
 OTHER_PEERS: Final = "PEERCRON_PEERS=127.0.0.1:7500,127.0.0.1:7501,127.0.0.1:7502"
@@ -68,7 +68,7 @@ class Places:
 
     Args:
         folder: contains the data directories of the nodes, and the locked files that say which addresses are claimed.
-        voting: the addresses of this host whose nodes start the cluster, and vote in it.
+        voting: the addresses of the voters on this host. These nodes start the cluster.
         elsewhere: number of voters on other hosts.
         grows: if True, the node at the first address founds the cluster alone, and the others join it.
         keeps_address: False if the host's address may change. Data directories are then named after the port alone.
@@ -107,8 +107,8 @@ class Places:
         """Claim and return the first free address, or return None if all are in use.
 
         The addresses are tried in this order:
-        1. Voters that have joined the cluster but do not run now. A rolling restart needs them first, because each old
-           process waits until enough voters run in other processes.
+        1. Voters that have joined the cluster but do not run now. In a rolling restart of the application, the old
+           processes wait for these voters before they exit.
         2. The other voters.
         3. Learners.
         """
@@ -164,7 +164,7 @@ class Places:
         return any(_is_locked(self._lock_file(each)) and not self.is_member(each) for each in self.voting)
 
     def lock_exit(self) -> FileLock | None:
-        """Take the lock that lets only one process at a time stop its voters. Returns None if it is already held."""
+        """Take the lock that an exiting process needs to stop its voter nodes. Returns None if it is already held."""
         descriptor = _try_lock(self._folder / "exit")
         return None if descriptor is None else FileLock(descriptor)
 

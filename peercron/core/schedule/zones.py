@@ -1,4 +1,6 @@
-"""Time zones: offsets from UTC in seconds, and the instants at which they change, in whole seconds since 1970 in UTC.
+"""Time zones: their offsets from UTC, and the instants at which an offset changes.
+
+Offsets are in seconds. Instants are whole seconds since 1970 in UTC.
 
 The zones come from the package tzdata, never from the files of the host, which differ between hosts.
 

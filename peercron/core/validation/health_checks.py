@@ -79,8 +79,8 @@ def _flaw_of_timing(check: Check, key: str) -> str:
 def _flaw_of_probe(probe: Probe, key: str, *, http: str, endpoint: str) -> str:
     """Return the first problem with a probe as a reason code, or an empty text.
 
-    The reason tells the user which key of jobs.toml is wrong. For this, `key` is the name of the probe's table. In that
-    table, `http` is the key of a URL probe, and `endpoint` is the key of a port probe.
+    The reason names the invalid key of jobs.toml: `{key}.{http}` for a URL probe, or `{key}.{endpoint}` for a port
+    probe. `key` is the name of the probe's table.
     """
     match probe:
         case ProcessProbe(pid_file, name):

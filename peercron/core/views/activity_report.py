@@ -27,12 +27,12 @@ from peercron.units import span
 
 #: Maximum number of live runs in the report. It names those that have run for the longest time.
 RUNNING_NAMED: Final = 10
-#: Maximum number of lines for open problems that no other line of the report names. The oldest problems come first.
+#: The report adds a line for each open problem that it has not mentioned yet: at most this many, the oldest first.
 PROBLEMS_NAMED: Final = 100
 #: The report examines at most this many of the runs that wait for a node, the oldest first.
 WAITING_EXAMINED: Final = 1_000
-#: The report flags a run as too long if it takes more than LONG_FACTOR times as long as the job's longest recent
-#: successful run. A run of up to LONG_MS_MIN is never flagged.
+#: The report flags a run as too long if its duration exceeds both LONG_MS_MIN and `LONG_FACTOR * longest`, where
+#: `longest` is the longest duration of the job's recent successful runs.
 LONG_FACTOR: Final = 2
 LONG_MS_MIN: Final = 60_000
 

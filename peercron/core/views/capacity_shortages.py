@@ -27,7 +27,7 @@ class Shortage:
     since_ms: int
 
     def nodes(self, state: ClusterState) -> str:
-        """Return a text that says how many attempts each of the nodes has."""
+        """Describe each full node, such as "node a has 2 of at most 2 attempts"."""
         rows = [state.members[member_id].info for member_id in self.members if member_id in state.members]
         running = [len(state.live_attempts.get(info.id, ())) for info in rows]
         return ", ".join(

@@ -174,7 +174,7 @@ def _next_slot(state: ClusterState, job: Job) -> Iterator[str]:
 
 
 def _guard_band(state: ClusterState, job: Job) -> Iterator[str]:
-    """Say how many of the next slots of a job in mode slice will be missed, because their slice ends too soon."""
+    """In mode slice, say how many of the next slots will be missed because they are too near the end of a slice."""
     slot_ms: int | None = state.now_ms
     reasons: list[str] = []
     try:

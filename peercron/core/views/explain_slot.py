@@ -51,7 +51,7 @@ def explain_slot(
         state: the cluster now.
         job: the job, or None if it was deleted.
         at_ms: the instant in question.
-        rows: the history rows of the job's slots in the minute from `at_ms` on, also of runs that are still live.
+        rows: the job's history rows for the minute that starts at `at_ms`. They include runs that are still live.
         following: the first run or slot of the job after that minute, if there is one.
         incidents: what happened to the nodes and the cluster around that time, oldest first.
         more_from_ms: if `rows` was truncated, the time of the first slot that it omits; otherwise None.

@@ -180,7 +180,7 @@ def _standing(known: KnownFlow, steps: Iterable[dict[str, Any]]) -> tuple[FlowSt
 
 
 def _in_words(steps: Iterable[dict[str, Any]]) -> str:
-    """Return a step's name, state and reason as a text. `steps` has one step or none; with none, the text is "".
+    """Return the name, state and reason of the only step in `steps` as a text, or "" if `steps` is empty.
 
     >>> _in_words([{"job": "default/clean_a", "state": "failed", "reason": "exit code 1"}])
     'clean_a failed: exit code 1'

@@ -118,7 +118,7 @@ def simulate_slices(
 ) -> Iterator[SimulatedEvent]:
     """Simulate the slots of a job in mode slice between two instants, as if the clocks of all nodes were correct.
 
-    Yields nothing unless the job has mode slice and on_absent = skip, because the leader fires all other jobs.
+    Covers only jobs whose nodes fire the slots without the leader (on_absent = skip). Yields nothing for other jobs.
     Uses the job as it is at the time of this call.
     """
     plan = plan_of(state, uid)

@@ -21,8 +21,8 @@ SORTED_AT_ONCE = 20_000
 def sort_keys(state: ClusterState, namespace: str) -> Iterator[None]:
     """Update the cached order of a namespace's keys. Yields after each step, so that the caller can pause there.
 
-    The state may change during a pause. Does nothing if the cached order lacks fewer than SORTED_AT_ONCE keys, because
-    `names_after` then sorts the missing keys quickly enough on each call.
+    The state may change during a pause. The cache is updated only if at least SORTED_AT_ONCE keys are new. With fewer,
+    `names_after` can sort the new keys quickly enough on each call.
     """
     entries, known = state.keys.get(namespace, {}), state.key_orders.get(namespace, KeyOrder())
     if len(list(islice(_names_since(entries, known.through), SORTED_AT_ONCE))) < SORTED_AT_ONCE:
