@@ -81,7 +81,7 @@ def _text(value: object) -> str:
 
 
 class RepeatFilter(logging.Filter):
-    """Drops repeated messages: those of the loggers in _REPEATING are logged at most once in REPEAT_S seconds."""
+    """Drops repeated messages. A logger in _REPEATING may log the same message only once in REPEAT_S seconds."""
 
     def __init__(self, clock: Clock) -> None:
         super().__init__()

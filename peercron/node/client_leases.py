@@ -193,7 +193,7 @@ class _Countdown:
         self._state.changed_leases = {}
         self._checked_s = now_s
         #: Leases that existed before this countdown began. Each call of `ended` takes a batch from this queue and
-        #: starts their timers. It skips a lease whose timer a renewal has already started.
+        #: starts their timers, unless a renewal has already done so.
         self._to_adopt = deque(self._state.leases)
         self._ends_ms = TimerQueue()
         self._doomed: set[int] = set()
@@ -217,8 +217,9 @@ class _Countdown:
         return 0 if row is None or lease in self._doomed else row.ttl_ms
 
     def ended(self, now_s: float) -> list[int]:
-        """Return the leases that have expired. They cannot be renewed any more. Later calls return them again, until
-        they are removed from the state.
+        """Return the leases that have expired and can no longer be renewed.
+
+        Later calls return them again, until they are removed from the state.
 
         Call this every CHECK_S. A much longer pause between two calls means that the node was stalled and may have
         missed renewals. All leases are then extended by the length of the pause.

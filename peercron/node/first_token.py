@@ -1,12 +1,14 @@
 """Creates the first access token of a new cluster (--first-token). Such a cluster requires a token from the start.
 
-All founders derive the same token from their secret. Each founder requires this token at once, and writes it to the
-file that the setting names. When all founders have joined, the cluster's feature level allows tokens, and the founders
-store this token in the cluster.
+All founders derive the same token from their secret. Each founder writes the token to the --first-token file, and
+requires it from clients at once. When all founders have joined, the cluster's feature level allows tokens. The founders
+then store the token in the cluster.
 
 A cluster that already runs without tokens never gets a first token. So only a node with a new data directory requires
-the token, and the token is stored only if the cluster's log is new too (`FirstToken.founds`). If a node
-restarts before the token is stored, a marker file in its data directory tells it to require the token again.
+the token from clients. The node stores the token only if the cluster is new too (`FirstToken.founds`).
+
+A node may restart before the token is stored. A marker file in its data directory then tells it to go on requiring the
+token.
 """
 
 from __future__ import annotations
@@ -69,8 +71,8 @@ def first_token(
         ConfigError: the file cannot be written, or contains something else.
     """
     if path is None:
-        # Started without --first-token, so the cluster may now run without tokens. Such a cluster must never get a
-        # first token. Delete the marker file, or a later start with --first-token would create the token.
+        # Without --first-token, the cluster may begin to run without tokens, and must then never get a first token.
+        # Delete the marker file, so that a later start with --first-token does not create one.
         data_dir.remove_note(NOTE)
         return None
     note = data_dir.read_note(NOTE)

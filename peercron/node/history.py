@@ -77,8 +77,7 @@ class History:
         self._waiting: list[Unwritten] = []
         #: How many rows were taken from the state so far, and how many of those were written or dropped.
         self._taken = self._settled = 0
-        #: The time up to which rows may be missing: a run that ended by then may be neither in the file nor in
-        #: `_waiting`. None: no rows are missing.
+        #: Runs that ended up to this time may be missing from both the file and `_waiting`. None: no rows are missing.
         self._behind_to_ms = machine.state.now_ms if file is not None else None
         self._wake, self._progress = asyncio.Event(), asyncio.Event()
         self._closing = threading.Event()
@@ -118,7 +117,7 @@ class History:
     async def ask(self, question: Question[Answer]) -> Answer:
         """Call a function that reads from the file, and return its result.
 
-        First wait until the rows that are known now are in the file, but at most SETTLE_S.
+        Before the call, wait up to SETTLE_S until the pending rows are in the file.
 
         Raises:
             Refused: this node keeps no history, the file cannot be read, or the function takes too long.
@@ -251,8 +250,8 @@ def _keep_ms(state: ClusterState, key: str) -> int:
 def _applied_ms(rows: Iterable[Unwritten]) -> int | None:
     """Return the time of the first row that was produced by a log entry, or None if there is no such row.
 
-    Rows about a change of leader are skipped. Their time comes from this node's clock, not from the log, so the node
-    may still lack many entries from before that time.
+    Rows about a change of leader are skipped, because their time comes from this node's clock. Such a time does not
+    show how far the node has applied the log.
     """
     for row in rows:
         if not isinstance(row, Incident):

@@ -31,7 +31,7 @@ PROPOSAL_S: Final = 10.0
 PAUSE_S: Final = 1.0
 #: Matches the "jobs[4]." in the path "jobs[4].schedule". A path to a whole job has no dot.
 _JOB: Final = re.compile(r"jobs\[(\d+)\]\.?")
-#: Codes of errors after which another try may succeed, although the errors are not `retryable`.
+#: An import is also retried after these error codes, although they are not marked `retryable`.
 _TEMPORARY: Final = frozenset({"unsupported", "unknown_outcome"})
 #: Names of the log events that report a failed import. Each import first removes these events from PROBLEMS, the recent
 #: warnings. It logs them again if the problem persists.

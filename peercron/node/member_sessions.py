@@ -28,8 +28,8 @@ log = logging.getLogger(__name__)
 OPEN_TIMEOUT_S: Final = 2.0
 OPEN_PAUSE_S: Final = 0.05
 EXPIRE_TIMEOUT_S: Final = 2.0
-#: When the last confirmed renewal is older than this many renewal intervals, the node renews at the heartbeat interval.
-#: A leader with many due jobs confirms slowly, so at the normal interval the node's lease could run out.
+#: If the last confirmed renewal is older than this many renewal intervals, the node renews more often: once per
+#: heartbeat. Otherwise its lease could run out, because a leader with many due jobs is slow to confirm renewals.
 LATE_AFTER: Final = 1.5
 #: How often the leader checks for expired sessions within one renewal interval.
 CHECKS_PER_RENEWAL: Final = 3
@@ -107,7 +107,7 @@ class NodeSessions:
         self._needs_number = False
         #: True: this node is shutting down, and needs no further session.
         self._stops = False
-        #: True: changed settings of this node are on their way to the cluster.
+        #: True: this node is sending its updated settings to the cluster.
         self._reporting = False
         # Data about the sessions of all nodes, while this node leads.
         self.leader_sessions: SessionLeases | None = None
@@ -249,8 +249,8 @@ class NodeSessions:
     def _report_changes(self) -> None:
         """Send this node's settings to the cluster again, if the cluster can now store more of them.
 
-        Opening a session leaves out the settings that need a higher feature level than the cluster has. In a new
-        cluster, the level rises when all members have opened a session.
+        When a node opens a session, it sends only the settings that the cluster's feature level supports. That level
+        may rise later. In a new cluster, it rises when all members have opened a session.
         """
         member = self.member
         if member is None or not self.is_open or self._reporting:
@@ -287,9 +287,9 @@ class NodeSessions:
             return False
         member, leases = self.member, self.leader_sessions
         if member is not None and member.open and len(self._machine.state.members) > 1:
-            # The previous session is still open. A follower waits until the leader ends it. If this node is the leader,
-            # it cannot end any session before it has a new one of its own. So it waits only until the lease of the
-            # previous session has run out.
+            # The previous session is still open. A follower waits until the leader ends that session. A leader cannot
+            # wait for this, because it needs a new session before it can end the old one. So a leader waits only
+            # until the old session's lease has run out.
             is_over = leases is not None and leases.is_doomed((self._member_id, member.session))
         else:
             is_over = True
@@ -299,7 +299,7 @@ class NodeSessions:
     async def _choose_number(self) -> bool:
         """Make sure that `identity.session` is an unused number. Return False if the node cannot open a session now.
 
-        If the number was already used or the peers refuse it, kill the attempts of that session and take a new number.
+        If the number was already used or the peers refuse it, kill the old session's attempts and take a new number.
         """
         member = self.member
         if member is None or self._stops:

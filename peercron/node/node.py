@@ -317,8 +317,8 @@ class Node:
     def access(self) -> KnownTokens:
         """Return the access tokens that this node accepts now."""
         replica = self.driver.replica
-        # When this node started, its log ended at `_last_old_index`. Since then, a leader may have truncated the log,
-        # so it may now end before that index.
+        # The node is behind until it has applied the entries that it had at its start, up to `_last_old_index`.
+        # `min` is needed because a leader may have truncated the log since then.
         is_behind = replica.kernel.applied < min(self._last_old_index, replica.journal.last[0])
         known = self._access_tokens.current(self.machine.state, is_behind=is_behind)
         return known if known.required or self.first_token is None else self.first_token.known
@@ -377,8 +377,8 @@ class Node:
     def connections_changed(self) -> None:
         """Send the pending proposals again if the leader is connected, because it may have missed them.
 
-        If the leader has just connected, also repeat the unanswered `LeaderRequests`. They are not repeated more often,
-        because each repetition discards an answer that may be on its way.
+        Repeat the unanswered `LeaderRequests` only if the leader has just connected, because each repetition discards
+        an answer that may be on its way.
         """
         leader, before = self.driver.replica.kernel.leader, self._connected_leader
         self._connected_leader = leader if leader in self.driver.connected else None
@@ -447,9 +447,9 @@ class Node:
     def _name_in_state(self) -> str:
         """Return the name by which the replicated state lists this node as an owner of slices.
 
-        After a restart, the state may be outdated, and without a quorum it cannot catch up. It may then hold an earlier
-        name of this node, such as the name derived from the node's address when the cluster was founded. So while the
-        state is outdated, this method takes the name from the Raft configuration in the log.
+        While the state is outdated, the name comes from the Raft configuration in the log instead. An outdated state
+        may hold an earlier name, such as the one derived from the node's address when the cluster was founded. After a
+        restart, the state can stay outdated for as long as there is no quorum.
         """
         seat = None if self.slices.behind else self.machine.state.seats.get(self.member_id)
         seat = seat or self.membership.own.seat

@@ -41,7 +41,7 @@ def identify(settings: Settings, dependencies: NodeDependencies, data_dir: DataD
 
 
 def _accept_corrected_founders(settings: Settings, dependencies: NodeDependencies, data_dir: DataDir) -> None:
-    """If --peers, --self or --cluster of a founder has changed, delete its log and found a new cluster instead.
+    """Delete a founder's log and found a new cluster if its --peers, --self or --cluster has changed.
 
     Does nothing if another member may already rely on the founder's log; see `never_took_part`.
     """

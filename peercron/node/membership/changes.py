@@ -125,8 +125,8 @@ class MembershipChanges:
     def _free_name(self, now: Configuration, name: str, address: str) -> str:
         """Return the requested name. Raises Refused if it is taken or not valid.
 
-        If `name` is empty, the name is the host of `address`. If another member runs on that host, or that name is
-        taken, the port is appended: "host-port".
+        If `name` is empty, return the host of `address`. Return "host-port" instead if another member runs on that
+        host, or if "host" is already taken as a name.
         """
         others = self._state().invitations.values()
         taken = {s.name: s.address for s in now.seats} | {i.name: i.address for i in others if i.address != address}

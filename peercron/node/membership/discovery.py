@@ -1,4 +1,4 @@
-"""Lets a node without data ask the nodes in DNS about their cluster, until it can join one or found one."""
+"""Finds a cluster for a node without data. The node queries the peers listed in DNS until it can join or found one."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ log = logging.getLogger(__name__)
 PATIENCE_S: Final = 3.0
 #: Pause between two rounds of questions.
 PAUSE_S: Final = 0.5
-#: Timeout of one question, including the time to connect. It must be longer than DIAL_TIMEOUT_S, the timeout for
-#: connecting, because only the error from that timeout says why a TLS handshake has failed.
+#: Timeout of one question, including the time to connect. It must be longer than DIAL_TIMEOUT_S: a failed TLS handshake
+#: may raise its error only after DIAL_TIMEOUT_S. If the question timed out earlier, that error would be lost.
 ANSWER_S: Final = DIAL_TIMEOUT_S + 0.5
 #: How long this node remembers the sender of a question. During that time it asks the sender in each round, even if DNS
 #: does not list the sender.
@@ -73,7 +73,7 @@ async def find_cluster(
 
     Returns:
         the settings. If the node founds a cluster, `peers` has the founders. Otherwise `peers` is empty, and `join` has
-        the DNS names and addresses of the members.
+        the DNS names and the members' addresses.
 
     Raises:
         DataDirError: the data directory cannot be used.
@@ -113,7 +113,7 @@ def _is_member(dependencies: NodeDependencies) -> bool:
 
 
 class _Inquiry:
-    """Asks the other nodes whether they belong to a cluster, and answers the same question meanwhile."""
+    """Asks the other nodes whether they belong to a cluster. Also answers when they ask this node the same."""
 
     def __init__(
         self,

@@ -144,7 +144,7 @@ class _Joiner:
 
 
 async def _check_own_address(settings: Settings) -> None:
-    """Raise ConfigError if this node cannot listen on its address. If it joined anyway, it would count as dead."""
+    """Raise ConfigError if this node cannot listen on its address. The members would see such a node as dead."""
     loop = asyncio.get_running_loop()
     host, port = split_address(settings.self_address)
     try:

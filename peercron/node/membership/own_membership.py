@@ -47,8 +47,8 @@ class OwnMembership:
         requests: sends requests to the leader.
         state: returns the replicated state.
         on_reconfigured: called when a new configuration is active or committed.
-        logged_incarnations: maps a member's id to the id of its data directory. It comes from log entries that are not
-            applied yet, and is used for members that the state does not list.
+        logged_incarnations: member id -> id of its data directory, taken from log entries that are not applied yet.
+            Used for members that the state does not list.
         session_reported: called when a peer suspects that a second process uses this node's id. The argument is the
             number of the session that the second process opened.
     """
@@ -258,8 +258,8 @@ class OwnMembership:
 
     def _removed_text(self, member: str) -> str:
         """Return the message for a removed member: what happened, and how it can come back."""
-        # A founder's id is its original address, so `member` can match the address of a member that came later. The ids
-        # of members that joined are not addresses, so they never match.
+        # Check whether another member now has the address of the removed one. This works only for a removed founder,
+        # whose id is its original address. The ids of other members are not addresses.
         successor = next((seat for seat in self._driver.replica.configuration.seats if seat.address == member), None)
         if successor is None:
             return f"removed from this cluster; to come back as a new member, {self._rejoin_advice(member)}"
@@ -272,7 +272,7 @@ class OwnMembership:
     def _rejoin_advice(self, reader: str = "") -> str:
         """Return advice on how a node can join again.
 
-        The text appears in the logs of other members too, where the words "this node" would mislead. So it avoids them.
+        The advice avoids the words "this node", because it also appears in the logs of other members.
 
         Args:
             reader: the address of the node that must join again, or "" for this node. A node cannot join via itself, so
