@@ -25,7 +25,7 @@ HOSTS_REMEMBERED: Final = 64
 async def reject_cross_origin(
     request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
 ) -> web.StreamResponse:
-    """Reject a write if the browser's Origin or Sec-Fetch-Site header shows that it comes from another origin.
+    """Reject a write that a page of another origin has sent. The Origin and Sec-Fetch-Site headers reveal this.
 
     This also stops DNS rebinding, through `check_host`. In that attack, the host name of a web page suddenly resolves
     to the address of a node. The page could then use the node through a visitor's browser.

@@ -144,7 +144,7 @@ class QueueWaiters:
 
 
 class WaitersByQueue:
-    """The `QueueWaiters` of one server. There is one per queue, and it exists only while a request uses it."""
+    """Keeps one `QueueWaiters` object per queue for a server. Each object exists only while a request uses it."""
 
     def __init__(self, node: NodePort, clock: Clock) -> None:
         self._node, self._clock = node, clock
@@ -182,7 +182,7 @@ class _Received:
 
     #: Token of the delivery. 0: there was no item, or the delivery was lost.
     token: int = 0
-    #: True: no response can deliver the items, because the client has disconnected or the visibility timeout is over.
+    #: True if the client cannot get the items, because it has disconnected or the visibility timeout is over.
     is_lost: bool = False
 
 

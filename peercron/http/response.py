@@ -166,7 +166,7 @@ async def add_headers(request: web.Request, response: web.StreamResponse) -> Non
 
 
 def common_headers(node: NodePort) -> dict[str, str]:
-    """Return the headers of every response. A response may have its own Peercron-Index and Cache-Control."""
+    """Return the headers that every response gets. A handler may override Peercron-Index and Cache-Control."""
     return {
         "Peercron-Index": str(node.state.index),
         "Peercron-Level": str(node.state.level),

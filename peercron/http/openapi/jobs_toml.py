@@ -31,8 +31,8 @@ class Change(JsonObject):
     """The change of one job.
 
     fields: in an update, the changed keys, each with [old value, new value]; null stands for a missing key
-    in_words: its schedule in words; only the first 200 new or changed jobs have `in_words`, `next` and `notes`
-    next: its next runs; those of a cron schedule are in its time zone, all others in UTC
+    in_words: the job's schedule in words; only the first 200 new or changed jobs have `in_words`, `next` and `notes`
+    next: times of the next runs; a cron schedule uses its own time zone, other schedules use UTC
     notes: probable mistakes in the job's definition
     """
 

@@ -69,7 +69,7 @@ class LockView(JsonObject):
     """A lock with its holders and waiters.
 
     kind: null if the lock is not in use
-    lost: holders that lost the lock; the lock is not free for others yet
+    lost: former holders that lost the lock; each still blocks others until its `free_at`
     waiting: number of waiters
     line: the first waiters, in their order
     """
@@ -138,7 +138,7 @@ class Granted(JsonObject):
     """A lock that the client holds.
 
     token: fencing token; send it with each write to a database, which can then reject writes with smaller tokens
-    expires_in: lifetime in seconds since the client sent the request; null: the lock ends with its session or run
+    expires_in: lifetime in seconds, counted from when the request was sent; null: the lock ends with its session or run
     """
 
     lock: Key

@@ -20,8 +20,8 @@ class MemberView(JsonObject):
     id: null if the node has not joined yet
     http: address of its HTTP server
     dc: its data centre
-    state: `connected` means that it is reachable, but its health is unknown; the answering node reports itself as
-        `up` while there is no leader; `removed` means that it is no longer a member, but may still run attempts
+    state: `connected` means reachable, but of unknown health; `up` is the state of the answering node while there is no
+        leader; `removed` means that the node is no longer a member, but may still run attempts
     drained: true if it gets no new work
     session: number of the member's session; each new session has a larger number
     applied: index of the last log entry that the member has confirmed

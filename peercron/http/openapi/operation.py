@@ -54,8 +54,8 @@ class Operation:
         body: type of the JSON in the request, or a Content. None: the route takes no body.
         headers: request headers of this route, besides those of every write.
         parameters: name -> schema, for parameters whose meaning differs from the one in `parameters.py`.
-        extra_errors: error statuses of this route, besides those that all routes of its kind have.
-        missing_errors: error statuses that other routes of its kind have, but not this one.
+        extra_errors: error statuses of this route, besides those that `errors.refusals_of` infers.
+        missing_errors: error statuses that `errors.refusals_of` infers, but that this route never returns.
         of_run: True if every request needs the PEERCRON_TOKEN of an attempt, False if only some requests need it, and
             None if the route never needs it.
         summary: text to use instead of the handler's docstring, for routes that share one handler.

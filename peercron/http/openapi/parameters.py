@@ -1,4 +1,4 @@
-"""Parameters of paths, queries and headers, by name. An operation can override them."""
+"""Schemas of path parameters, query parameters and headers. An `Operation` can override the schema of a parameter."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ HEADERS: Final[Mapping[str, Schema]] = MappingProxyType(
         ),
         "Last-Change": text("continue after the change with this id", name="Last-Event-ID", pattern="^([0-9]{1,18})?$"),
         "X-Hub-Signature-256": text(
-            "the hexadecimal HMAC of the body with the prefix `sha256=`, as GitHub and Gitea send it; a job with a "
+            "`sha256=` followed by the hexadecimal HMAC of the body, as GitHub and Gitea send it; a job with a "
             "webhook_secret needs this header or another one that proves the sender, such as X-Gitlab-Token",
             pattern="^sha256=[0-9a-f]{64}$",
         ),

@@ -37,8 +37,8 @@ class QueueView(JsonObject):
     delayed: items whose delay is not over
     in_flight: items that were received, but not acked or nacked yet
     behind: items that wait for an earlier one of their group
-    oldest_at: when the oldest item was put, or when its delay ended; items that are still delayed do not count;
-        null if the queue is empty, or its first 100 items are all delayed
+    oldest_at: when the oldest item became available, by its put or by the end of its delay; items that are still
+        delayed do not count; null if the queue is empty or if its first 100 items are all delayed
     dead: items in the dead-letter queue
     visibility: how long a received item is hidden from other receivers (visibility timeout)
     max_attempts: how often an item is received before it becomes a dead letter; 0: no limit
@@ -281,7 +281,7 @@ def _one_payload(schema: dict[str, Any]) -> None:
     schema["oneOf"] = [{"required": ["payload"]}, {"required": ["payload_base64"]}]
 
 
-#: Name of a type -> function that adds to its schema what the type cannot express.
+#: Name of a type -> function that extends the type's schema with rules that Python annotations cannot express.
 REFINED: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {"ItemBody": _one_payload}
 _PUT: Final = Content(ItemBody, example={"payload": {"to": "x"}, "key": "order-17"})
 _QUEUE = "/v1/queues/{namespace}/{name}"

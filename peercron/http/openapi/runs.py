@@ -23,7 +23,7 @@ class AttemptView(JsonObject):
     reason_code: stable name of the reason, for programs; empty: it has none
     note: a result that its node reported after the attempt had been counted as lost
     why: why this node was chosen
-    why_code: stable name of this reason, for programs; empty: it has none
+    why_code: stable name of the reason in `why`, for programs; empty: it has none
     cpu_ms: CPU time of all its processes; null: not measured
     peak_bytes: memory of its largest process; null: not measured
     """
@@ -85,8 +85,8 @@ class RunView(JsonObject):
     """A run: the work for one slot of a job.
 
     id: job-uid/slot; if no schedule started the run, a name like m17 replaces the slot in the id
-    slot: planned start, in milliseconds since 1970; a run that a request or an event started has the time of that
-        request or event; a run that repeats or follows an earlier run has the slot of that run
+    slot: planned start, in milliseconds since 1970; if a request or an event started the run, the time of that request
+        or event; if the run repeats or follows an earlier run, the slot of the earlier run
     manual: true if somebody asked for this run; false if a schedule, an event or an earlier run started it
     params: values that this run was given
     reason: why the run is waiting, or the reason for its outcome

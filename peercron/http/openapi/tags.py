@@ -64,5 +64,5 @@ OPERATIONS: Final[Mapping[str, Operation]] = {
 TAG_OF: Final = {key: tag for tag, module in _MODULES.items() for key in module.OPERATIONS}
 #: Tag -> its description.
 TAGS: Final = {tag: module.__doc__ or "" for tag, module in _MODULES.items()}
-#: Name of a type -> function that adds to its schema what the type cannot express.
+#: Name of a type -> function that extends the type's schema with rules that Python annotations cannot express.
 REFINED: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {**job_schemas.REFINED, **queues.REFINED}

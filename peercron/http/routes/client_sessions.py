@@ -52,7 +52,7 @@ async def open_client(request: web.Request) -> web.Response:
 
 
 async def renew_client(request: web.Request) -> web.Response:
-    """Renew a client session. Its lifetime starts again at the moment when the client sent the request.
+    """Renew a client session. The new lifetime is counted from when the client sent the request.
 
     `leases` has the fencing tokens of the leases that end with the session. The list shows the state at the log
     index in the response's Peercron-Index header. Fails with `stale_token` if the session has ended.

@@ -73,7 +73,7 @@ class _EventSource:
         return "event", "", ""
 
     def start(self, default: Position) -> None:
-        """Set the position to the one that the request selects, or to the default."""
+        """Start the stream at the position given by Last-Event-ID, ?from= or ?last=, or else at `default`."""
         texts = (self._request.headers.get("Last-Event-ID"), self._request.query.get("from"))
         given, last = [_read_id(text) for text in texts if text], query_integer(self._request, "last", 0)
         if given:
@@ -127,8 +127,8 @@ class _EventSource:
 def event_view(event: Event) -> dict[str, Any]:
     """Return the JSON of an event.
 
-    `at` is null if the event came before the cluster's first command. The state takes its time from the timestamps of
-    commands, so it has no time until then.
+    `at` is null for an event before the cluster's first command, because event times come from the timestamps of
+    commands.
     """
     view = {"id": f"{event.index}.{event.n}", "at": json_rows.instant(event.at_ms or None)}
     facts = dict(event.facts)

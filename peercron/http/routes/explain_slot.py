@@ -38,8 +38,8 @@ INCIDENTS_MAX: Final = 50
 async def explain_past_slot(request: web.Request) -> web.Response:
     """Explain how a past slot ended, and why.
 
-    ?at= is an instant, a time of day like 02:00, or how long ago it was, like 8h. A time of day means its last
-    occurrence in the time zone of the job's schedule.
+    ?at= selects the slot by an instant, a time of day like 02:00, or a duration like 8h (8 hours ago). A time of day
+    means its last occurrence in the time zone of the job's schedule.
     """
     state, history, key = await fresh_state(request), node_of(request).history, job_key(request)
     job = state.jobs[state.job_uids[key]] if key in state.job_uids else None

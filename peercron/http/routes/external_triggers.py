@@ -76,7 +76,7 @@ async def call_hook(request: web.Request) -> web.Response:
         check_host(request)
         await authorize(request, Scope.RUN)
         job = find_job(state, key)
-    assert job is not None, "the secret belongs to the trigger of a job"
+    assert job is not None, "a secret was found, so its job exists"
     if request.content_type == FORM:
         request = request.clone(client_max_size=FORM_BYTES_MAX)
     call = await _read_call(request, secret)
@@ -154,8 +154,8 @@ async def _upload(request: web.Request, payload: bytes) -> tuple[int, bytes]:
 
     The id is 0 if no upload is needed: the payload has only one part, or an earlier try of this request was committed.
 
-    An upload expires after a minute, so a retry must commit all parts again. The parts do not use the request's
-    Idempotency-Key, because the cluster would then skip them in a retry as duplicates.
+    If no earlier try has started the run, a retry commits all parts again, because an upload expires after a minute.
+    The parts therefore do not use the request's Idempotency-Key: the cluster would skip them as duplicates.
     """
     if len(payload) > PAYLOAD_BYTES_MAX:
         raise Refused("too_large", f"body: must have at most {PAYLOAD_BYTES_MAX} bytes, not {len(payload)}")

@@ -169,7 +169,7 @@ async def cancel_flow(request: web.Request) -> web.Response:
 def _response_after(request: web.Request, flow_id: str) -> web.Response:
     """Respond with the changed flow, or only with its id if the state no longer has the flow.
 
-    The state drops a flow as soon as it ends if its job was deleted.
+    A flow whose job was deleted is dropped from the state as soon as the flow ends.
     """
     state = node_of(request).state
     known = find_flow(state, flow_id)

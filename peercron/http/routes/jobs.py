@@ -59,7 +59,7 @@ from peercron.jobspec import JobSpec, read_job, read_params, render_job
 #: Path of one job. A name cannot contain a colon, because a colon begins an action such as `:run`.
 JOB = "/v1/jobs/{name:[^/:]+}"
 NEXT_SLOTS_MAX = 100
-#: Default duration of a pause. It means that the pause lasts until somebody resumes the job.
+#: Marks a pause without a duration. Such a pause lasts until somebody resumes the job.
 _NO_END = -1
 #: Lowest feature level at which the state records who paused a job.
 PAUSED_BY_LEVEL = 3

@@ -57,7 +57,7 @@ async def plan(request: web.Request) -> web.Response:
 
 
 async def apply(request: web.Request) -> web.Response:
-    """Create or update all jobs of a file, or none. ?prune=1 also deletes the other jobs of the file's owner."""
+    """Create or update the jobs of a file atomically. ?prune=1 also deletes the other jobs of the file's owner."""
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, prune = await _read_document(request)
     changes = await _changes(request, await fresh_state(request), document, prune)

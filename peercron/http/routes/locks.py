@@ -112,8 +112,8 @@ async def acquire(request: web.Request) -> web.Response:
     """Acquire a lock. With `wait`, wait for the lock at most that long. Waiters get it in the order of their requests.
 
     The response has the fencing token and `expires_in`: the lifetime in seconds, counted from when the request was
-    SENT. Measure this time with a monotonic clock and stop working when it is over. You then stop before another client
-    can hold the lock. If `expires_in` is null, the lock ends with its client session or its run.
+    SENT. Track the lifetime with a monotonic clock, and stop working when it is over. You then stop before another
+    client can hold the lock. If `expires_in` is null, the lock ends with its client session or its run.
 
     A client can retry at any node if it sends the same id in the field `request` (or the same Idempotency-Key). It then
     gets the same grant, or keeps its place in the queue.
@@ -162,7 +162,7 @@ async def _read_lock_request(request: web.Request) -> LockRequest:
 
 
 async def renew(request: web.Request) -> web.Response:
-    """Renew a lock. Its lifetime starts again at the moment when the client sent the request.
+    """Renew a lock. The new lifetime is counted from when the client sent the request.
 
     Fails with `stale_token` if the lock was lost.
     """

@@ -36,8 +36,8 @@ async def list_members(request: web.Request) -> web.Response:
 async def add_member(request: web.Request) -> web.Response:
     """Invite a node by its address. `command` in the response starts that node.
 
-    The status is 201, or 200 if the same invitation exists already. If the address belongs to a member, the status is
-    200, too, and the response describes this member.
+    The status is 201, or 200 if the same invitation exists already. If the address belongs to a member, the response
+    describes this member and has status 200.
     """
     invite = _read_invitation(await read_fields(request, "address", "role", "name"))
     node, state = node_of(request), await fresh_state(request)

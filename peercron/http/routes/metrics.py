@@ -1,6 +1,6 @@
-"""Route of the metrics, in the formats of Prometheus and OpenMetrics, and the metrics of HTTP itself.
+"""Route that returns the metrics in Prometheus or OpenMetrics format. This module also counts the HTTP requests.
 
-Collecting the values takes about the same time for any number of jobs, runs or items. They are encoded in a thread.
+Collecting the metrics takes about the same time for any number of jobs, runs or items. Encoding them runs in a thread.
 The route needs no quorum, so a node that is cut off can still be monitored.
 """
 
@@ -35,8 +35,8 @@ REFUSED = {401: "unauthenticated", 403: "forbidden", 421: "misdirected"}
 class MetricsRegistry(Collector):
     """Counts the HTTP requests of one server, and writes the text of all metrics.
 
-    Each server has a registry of its own, because one process may run several nodes. The number of series is bounded by
-    the routes, their methods and six classes of status.
+    Each server has a registry of its own, because one process may run several nodes. The number of series is bounded:
+    there are only so many routes and methods, and six classes of status.
     """
 
     def __init__(self) -> None:

@@ -33,8 +33,8 @@ ANSWER_S: Final = 5.0
 async def reload_modules(request: web.Request) -> web.Response:
     """Import the Python modules of all nodes again, or only those of `node`. Running attempts keep the old code.
 
-    The answer has the modules of each node, with the number of their jobs. `problem` says why a module or a node still
-    has its old jobs.
+    The response lists the modules of each node, and how many jobs each module defines. If the reload of a module or of
+    a whole node failed, `problem` says why.
     """
     wanted = (await read_fields(request, "node")).values.get("node")
     if wanted is not None and not isinstance(wanted, str):

@@ -256,9 +256,9 @@ async def ack(request: web.Request) -> web.Response:
 
 
 async def nack(request: web.Request) -> web.Response:
-    """Return items to the queue. After its last attempt, an item becomes a dead letter instead.
+    """Put received items back into the queue. After its last attempt, an item becomes a dead letter instead.
 
-    Without `items`, return the whole delivery.
+    Without `items`, all items of the delivery are put back.
     """
     chosen = await _read_delivery(request, "delay", "reason")
     delay_ms = chosen.fields.duration_ms("delay", 0)

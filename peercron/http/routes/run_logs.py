@@ -117,8 +117,9 @@ async def _send_old_log(request: web.Request, node: NodePort, offset: int) -> we
 
 
 def _output_path(request: web.Request, run: Run, token: int) -> Path | None:
-    """Return the path of an attempt's output file, or of a copy on this node or in the archive. None if none exists.
+    """Return the path of an attempt's output file, or None if there is no such file.
 
+    The file may be the original, a copy on this node, or a copy in the archive.
     `http.background.output_sender` makes the copies.
     """
     node = node_of(request)
@@ -177,7 +178,7 @@ async def _read_output(
     """
     node = node_of(request)
     while True:
-        # Check whether the attempt is live before reading. In the other order, its last output could be missed.
+        # First check whether the attempt is live, then read. In the other order, its last output could be missed.
         is_live = follow and _is_live(node.state, run.id, attempt)
         path = _output_path(request, run, attempt.token)
         while chunk := await asyncio.to_thread(_read_chunk, path, offset):
@@ -253,10 +254,9 @@ async def _forward(request: web.Request, node: NodePort, attempt: Attempt) -> we
 async def _forward_to_keeper(
     request: web.Request, node: NodePort, run: Run, attempt: Attempt
 ) -> web.StreamResponse | None:
-    """Forward the request to a node that has a copy of the output, and return its response, or None if none is found.
+    """Forward the request to a node that has a copy of the output. Return its response, or None if no copy is found.
 
-    Returns None without asking if the attempt is live, or if this node has the whole output: in a file, or in the
-    replicated state.
+    No node is asked if the attempt is live or the whole output is already here (in a file or the replicated state).
     """
     if _output_path(request, run, attempt.token) or _is_live(node.state, run.id, attempt):
         return None
