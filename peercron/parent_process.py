@@ -36,7 +36,7 @@ def end_with_parent(environ: MutableMapping[str, str]) -> None:
 
 
 def wait_for_parent(environ: MutableMapping[str, str]) -> None:
-    """Wait until the parent process lets this one continue, if WAIT_VARIABLE is set. Removes the variable.
+    """If WAIT_VARIABLE is set, remove it from `environ` and wait until the parent lets this process continue.
 
     Raises:
         SystemExit: the parent has ended.

@@ -44,7 +44,7 @@ def past_instant(text: str, now: datetime, zone: tzinfo | None) -> datetime:
 
 
 def _with_zone(at: datetime, zone: tzinfo | None) -> datetime:
-    """Return `at` in UTC. If `at` has no offset, it is a local time in `zone`, or in this host's zone if that is None.
+    """Return `at` in UTC. If `at` has no offset, it is a local time in `zone` (None: this host's zone).
 
     If a clock change in `zone` skips the local time `at`, return the instant of the change.
     """

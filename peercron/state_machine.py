@@ -91,7 +91,7 @@ class StateMachine:
         return Restoration(self)
 
     def take_over(self, state: ClusterState) -> None:
-        """Replace the state with `state`, which was already read from a snapshot. Otherwise the same as `restore`."""
+        """Replace the state like `restore`, but with a `state` that was already read from a snapshot."""
         self._check_level("the snapshot", state)
         counting, unwritten = self.state.statistics is not None, self.state.unwritten
         self.state = state
@@ -107,7 +107,7 @@ class StateMachine:
                 self.verdicts.append((member.session, seq, verdict))
 
     def count(self) -> None:
-        """Begin to collect statistics for the metrics. Count the paused jobs and the leases that exist already."""
+        """Begin to collect statistics for the metrics. They start with the existing leases and paused jobs."""
         self._tally.recount(self.state.jobs.values(), self.state.leases.values())
         self.state.statistics = self._tally
 

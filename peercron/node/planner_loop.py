@@ -53,8 +53,8 @@ class PlannerLoop:
             return
         if self._leading_since_ms is None or self._planner is not None:
             # This node has just begun to plan, or a restored snapshot has replaced the state. In both cases, the
-            # planner assumes that the cluster had no leader until now. So overdue slots that get no run are recorded
-            # as skipped, not as missed.
+            # planner assumes that the cluster had no leader until now. If a slot was due without a leader and gets no
+            # run, it is recorded as skipped, not as missed.
             self._leading_since_ms = self._clock.now_ms()
         self._discard_planner()
         self._planner = Planner(

@@ -47,12 +47,12 @@ log = logging.getLogger(__name__)
 
 #: Timeout of one report to the cluster.
 REPORT_TIMEOUT_S: Final = 5.0
-#: How long the node waits before it resends a report of an attempt's start or end that may have been lost.
+#: The report of an attempt's start or end may get lost. The node waits this long before it sends the report again.
 REPORT_PAUSE_S: Final = 0.2
 #: If the cluster refuses the report of an attempt's end for a reason that is not in DECIDED, for example an internal
 #: error, the node waits this long before it sends the report again.
 REFUSED_PAUSE_S: Final = 5.0
-#: Refusals after which the end need not be reported again, because the attempt no longer belongs to this node.
+#: These refusals mean that the attempt no longer belongs to this node. The node then stops reporting the attempt's end.
 DECIDED: Final = frozenset({Refusal.STALE_TOKEN, Refusal.STALE_SESSION, Refusal.NOT_FOUND})
 #: The node delays the report of an attempt's start by this time. If the attempt ends meanwhile, a single report covers
 #: both the start and the end.
@@ -61,8 +61,8 @@ SHORT_S: Final = 0.25
 #: memory usage.
 DETAILS_LEVEL: Final = 3
 #: Replaces SHORT_S while this node can take no more attempts. Until its start is reported, an attempt counts toward the
-#: limit NODE_UNSTARTED_MAX, so an early report can make room for another attempt. A repeatable HTTP or TCP call
-#: counts less toward that limit, so its delay is this value times CALLS_PER_UNSTARTED.
+#: limit NODE_UNSTARTED_MAX, so an early report can make room for another attempt.
+#: For repeatable HTTP or TCP calls, both the limit and this delay are CALLS_PER_UNSTARTED times as large.
 SHORT_WITHOUT_ROOM_S: Final = 0.02
 #: After the node has reported the end of an attempt, it collects further ends for this time and reports them in one
 #: batch. This saves log entries and thus time.
@@ -145,8 +145,7 @@ class Reconciler:
         """Report the start of an attempt. From feature level 3 on, the report is sent after a short delay.
 
         If the attempt ends during this delay, one report contains its start and its end. The delay is shorter while
-        this node can take no more attempts. Until its start is reported, an attempt counts toward the limit
-        NODE_UNSTARTED_MAX, so an early report can make room for another attempt.
+        this node can take no more attempts; see SHORT_WITHOUT_ROOM_S.
         """
         state, command = self._machine.state, AttemptStarted(run_id, token, started_ms)
         if state.level < DETAILS_LEVEL:
@@ -214,8 +213,8 @@ class Reconciler:
                 lost = AttemptResult(run.id, attempt.token, AttemptState.LOST, None, None, now_ms, reason)
                 self.finished(replace(lost, never_started=True))
             case Start() | ReportStart() if self.stopping or self._clock.monotonic() >= self._may_start_until_s:
-                # Start nothing now. The next turns check again: the attempt starts once the lease is renewed. If the
-                # node stops or its session expires first, another node gets the run.
+                # Start nothing now, and check again after the next turn. The attempt starts once the lease is renewed.
+                # If the node stops or its session expires first, another node gets the run.
                 self._seen_index = -1
             case Start(run, attempt):
                 self._launched[run.id, attempt.token] = None

@@ -1,8 +1,8 @@
 """Finds the access tokens in the log of a node that has just started.
 
 After a restart the node has only the state of its last snapshot. It applies the newer log entries when a leader says
-that they are committed. Until then the node also reads the tokens from these entries. Otherwise it would accept HTTP
-requests without a token if the first token is newer than the snapshot.
+that they are committed. Until then the node also reads the tokens from these entries, because the cluster's first token
+may be among them. A node that knows no token would accept HTTP requests from anyone.
 """
 
 from __future__ import annotations

@@ -34,9 +34,11 @@ async def run_command(argv: Sequence[str]) -> tuple[int, str]:
     If a signal ended the command, the exit code is the negative number of the signal. Cancelling this call kills the
     command.
 
+    The command is started through the programs prlimit and setpriv, if the host has them. If one of them cannot start
+    the command, this function returns that program's exit code and output.
+
     Raises:
-        OSError: no process can be started. On a host with setpriv or prlimit, these wrappers start the command. If
-            a wrapper cannot start it, this function returns the wrapper's exit code and output instead of raising.
+        OSError: no process can be started.
     """
     reads, writes = os.pipe()
     tail = _Tail()

@@ -178,7 +178,7 @@ class LocalCluster:
             raise JobNotFound(_key(name))
         ended = [entry.run_id for entry in run_queries.entries_of(self.state, uid)]
         outcomes = [self._outcome(run_id) for run_id in (*ended, *self.state.live_runs.get(uid, ()))]
-        # Sort: a slot that was skipped ends at once, but an earlier run may still be live.
+        # `outcomes` is not in slot order: a skipped slot ends at once, even while an earlier run is still live.
         return sorted(outcomes, key=lambda outcome: outcome.slot)
 
     def cancel(self, run_id: str) -> Outcome:

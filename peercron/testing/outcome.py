@@ -50,8 +50,8 @@ class FlowOutcome:
 
     id: str
     slot: datetime
-    #: "queued" or "running"; at the end "succeeded", "failed", "cancelled", or "skipped" if a step did not run although
-    #: nothing had failed.
+    #: "queued" or "running"; at the end "succeeded", "failed", "cancelled" or "skipped".
+    #: "skipped" means that a step did not run although nothing had failed.
     state: str
     #: The step that explains the state, such as "clean_a failed: exit code 1". Empty if all steps succeeded or were not
     #: needed.

@@ -37,8 +37,8 @@ class _Selector(selectors.DefaultSelector):
         self.programs: list[asyncio.SubprocessTransport] = []
         #: Functions to call once each, when nothing more can happen at the current instant.
         self.on_idle: list[Callable[[], None]] = []
-        #: False after all open connections were silent for ANSWER_S. `select` then does not wait ANSWER_S again until
-        #: the clock has advanced or data has arrived.
+        #: Whether `select` waits up to ANSWER_S for data on open connections. Becomes False if such a wait brings no
+        #: data. Becomes True again when the clock advances or data arrives.
         self._expects_answer = True
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:

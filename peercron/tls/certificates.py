@@ -75,7 +75,7 @@ class NodeCertificates:
         self._reload = asyncio.Event()
         self._versions = self._file_versions()
         self.current = self._load()
-        #: Why the changed files cannot be used. The node then keeps the old certificate. Empty: there is no problem.
+        #: Why the changed files cannot be used, or "". While there is a problem, the node keeps the old certificate.
         self.problem = ""
         self._log_refusal()
 

@@ -38,8 +38,8 @@ class HandshakeObject(ssl.SSLObject):
     def do_handshake(self) -> None:
         """Continue the handshake.
 
-        After an error for which the peer gets an alert, this method pretends to wait for the peer. asyncio then sends
-        the alert, and ends the handshake when the peer has closed the connection, or after a time-out.
+        If the handshake fails and the peer must get an alert, this method pretends to wait for more data. That makes
+        asyncio send the alert. asyncio ends the handshake when the peer closes the connection, or after a timeout.
         """
         if self._has_failed:
             raise ssl.SSLWantReadError

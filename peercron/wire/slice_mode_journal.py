@@ -30,7 +30,7 @@ class SlotStartRecord:
 
 @dataclass(frozen=True, slots=True)
 class SlotEndRecord:
-    """The result of a slot. `folded`: how many older results of the job the journal has dropped."""
+    """The result of a slot. `folded` counts the job's older results that were dropped for lack of room."""
 
     uid: str
     entry: SliceEntry

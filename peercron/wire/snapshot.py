@@ -182,8 +182,11 @@ def _view(table: dict[Any, Any]) -> dict[Any, Any] | View[Any, Any]:
 def _tables(frozen: dict[str, Any]) -> Iterator[tuple[tuple[Any, ...], Iterator[bytes] | None]]:
     """Yield (head, rows) for each table of the state, and for each field that is not a table.
 
-    Each block of a table begins with `head`: the name of the field, and a key if the field holds several tables. `rows`
-    are the packed rows. For a field that is not a table, `head` is its name and value, and `rows` is None.
+    `head` holds the values with which each block begins. The three cases are:
+
+    - a table: ((field name,), packed rows)
+    - one of several tables in a field: ((field name, key of the table), packed rows)
+    - any other field: ((field name, value), None)
     """
     late_defaults = {field.name: default_of(field) for field in late_fields(ClusterState)}
     for name, annotation in _fields():

@@ -32,9 +32,9 @@ class ClockCheck:
 
     def __init__(self, clocks: ClockOffsets) -> None:
         self._clocks = clocks
-        #: Two values from the last check with a connected peer: how many ms this node's clock was ahead of the others,
-        #: and `ClockOffsets.set_ms`. `problem` estimates from them while no peer is connected. If the only peer's clock
-        #: had jumped, the values are instead from the last moment when the two clocks agreed.
+        #: (ms that this node's clock was ahead of the others, `ClockOffsets.set_ms`) at the last check with a peer.
+        #: While no peer is connected, `problem` uses this pair to estimate how far the clock is off.
+        #: If there was only one peer and its clock jumped, the pair dates from when the two clocks last agreed.
         self._last = (0, 0)
 
     def problem(self, now_ms: int, seen_ms: int) -> str:

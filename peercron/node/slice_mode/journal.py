@@ -44,8 +44,8 @@ log = logging.getLogger(__name__)
 NAME: Final = "slices.log"
 #: Maximum number of entries that this node has not yet reported to the cluster, for all jobs together.
 KEPT_MAX: Final = 10_000
-#: The file is rewritten without its obsolete records when it exceeds both REWRITE_BYTES and REWRITE_FACTOR times its
-#: estimated size after the rewrite.
+#: A rewrite removes the obsolete records from the file. It happens when the file is larger than REWRITE_BYTES and would
+#: shrink by an estimated factor of more than REWRITE_FACTOR.
 REWRITE_BYTES: Final = 256 << 10
 REWRITE_FACTOR: Final = 4
 #: Maximum number of records that are buffered while the disk cannot be written. If there are more, the buffer is
@@ -107,7 +107,7 @@ class SliceJournal:
         if entries and (dropped := self._dropped.get(uid, 0)):
             more = f"{dropped} earlier slots are not listed: this node had no room to keep more"
             reason = entries[0].reason
-            # In feature level 2 the reason is a sentence, not a code. Two sentences are joined as text.
+            # At feature level 2, `reason` is plain text without a code. `more` is then appended as plain text.
             both = str(coded("and", reason, more)) if code_of(reason) else "; ".join(filter(None, (reason, more)))
             entries[0] = replace(entries[0], reason=both)
         return tuple(entries)
@@ -142,7 +142,7 @@ class SliceJournal:
             self._add(SlotsReportedRecord(uid, through_ms))
 
     def end_lost(self, reason: str) -> None:
-        """Record all slots that have begun but not ended as lost. Called after a restart of the node."""
+        """Record the outcome LOST for every slot that has begun but not ended. Called after a restart of the node."""
         for uid, slot_ms in self.begun():
             self.end(uid, SliceEntry(slot_ms, RunState.LOST, reason, started_ms=slot_ms))
 

@@ -56,7 +56,7 @@ class RunningSlot:
 
 
 class Searched(NamedTuple):
-    """The time range (`after_ms`, `through_ms`] of a job's schedule, which need not be searched again.
+    """A time range (`after_ms`, `through_ms`] in which the runner need not search for a job's slots again.
 
     Either this node has no slots in the range, or it has already started each one or recorded why it did not.
     """
@@ -99,7 +99,8 @@ class SliceRunner:
     ) -> None:
         self._name, self._machine, self._clock, self._journal = name, machine, clock, journal
         self._spec, self._clock_problem, self._supervisor = spec, clock_problem, supervisor
-        #: Job uids, ordered by when each job is due: at its next slot on this node, or for the next search for one.
+        #: Job uids, ordered by the time of each job's next slot on this node. If that slot has not been found yet, the
+        #: time is when the search continues.
         self._due = TimerQueue()
         #: Job uid -> the part of its schedule that was searched for this node's slots.
         self._searched: dict[str, Searched] = {}
@@ -147,7 +148,8 @@ class SliceRunner:
     def check_clock(self) -> None:
         """Check this node's clock. Called every two seconds.
 
-        A cluster of two nodes needs these regular checks: if its clocks differ, nothing else shows which one jumped.
+        A cluster of two nodes needs regular checks. If the two clocks differ, only their history shows which one
+        jumped.
         """
         self._check_clock(self._clock.wall_ms())
 
@@ -156,7 +158,11 @@ class SliceRunner:
         return (run_id, token) in self._running
 
     def finished(self, result: AttemptResult) -> None:
-        """Record the result of an attempt. REFUSED becomes FAILED, because no other node may run the slot instead."""
+        """Record the result of an attempt.
+
+        REFUSED means that this node cannot run the job. It is recorded as FAILED, because no other node may take over
+        the slot.
+        """
         live = self._running.pop((result.run_id, result.token))
         reason = result.reason
         if result.deadline_passed:
@@ -190,7 +196,7 @@ class SliceRunner:
     def behind(self) -> bool:
         """Whether the replicated state is older than the journal, for example after a restart.
 
-        Such a state may still list this node under an earlier name.
+        The node then does not take its own name from the state, because the name there may be outdated.
         """
         return self._machine.state.index < self._journal.index
 
@@ -302,8 +308,8 @@ class SliceRunner:
             return
         self._check_clock(now_ms)
         if self._problem:
-            # Go no further than the time of the last log entry. This node's clock may be ahead, and future slots must
-            # not be recorded as missed.
+            # This node's clock may be ahead, and future slots must not be recorded as missed. So handle only the slots
+            # up to the time of the last log entry.
             now_ms = min(now_ms, self._machine.state.now_ms)
         due, now_s, started = list[str](), self._clock.monotonic(), list[tuple[SlicePlan, StartSlot]]()
         while self._clock.monotonic() - now_s < DECIDE_S_MAX and (uid := self._due.pop(now_ms)) is not None:
@@ -373,10 +379,10 @@ class SliceRunner:
 
 
 def _unchanged_part(known: Searched, own: NodeSlots) -> Searched | None:
-    """Return the part of the searched range that is still valid after this node's slots have changed to `own`.
+    """Return the part of the range `known` that is still valid now that `own` replaces `known.own`.
 
-    If only `shares` (the assignments of slices to nodes) has changed, the range is valid until that change takes
-    effect. If another field has changed, the whole range is invalid, and the result is None.
+    If the two differ only in `shares` (the assignments of slices to nodes), the range is valid until the new
+    assignments take effect. If they differ in another field, return None.
     """
     if known.own._replace(shares=own.shares) != own:
         return None
