@@ -36,10 +36,10 @@ _HEADER: Final = re.compile(
 )
 #: A request has a body only if it has one of these headers.
 _BODY: Final = re.compile(rb"\r\n(?:content-length|transfer-encoding):", re.IGNORECASE)
-#: aiohttp does not see the writes that are answered here, and would close the connection after an hour without a
-#: request. So if aiohttp has answered no request for this long, the next write is passed to aiohttp.
+#: If aiohttp has answered no request for this long, it gets the next write. Otherwise the connection would look idle to
+#: aiohttp, which closes idle connections after an hour.
 RENEWED_S: Final = 600.0
-#: A connection remembers the last write that aiohttp has answered, unless its body is longer than this.
+#: Maximum body size of a write that is kept as the model for later writes (see `_Model`).
 MODEL_BYTES_MAX: Final = 16 * 1024
 
 

@@ -47,7 +47,7 @@ class ChangeLine:
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """The next changes for a client, in order. The following batch begins after `index`."""
+    """Changes that a client gets together, in order. The next batch begins after `index`."""
 
     lines: list[ChangeLine]
     index: int
@@ -102,7 +102,7 @@ class StateFeed:
 
         Raises:
             Compacted: some changes after `index` have been dropped.
-            Refused: a member runs a version that keeps no changes (unsupported).
+            Refused: a member's version is too old to record changes (code `unsupported`).
         """
         if state.level < LEVEL:
             detail = f"cannot watch keys: some members are older than peercron {RELEASES[LEVEL]}; upgrade them"
@@ -141,7 +141,7 @@ STATE_FEED: web.AppKey[StateFeed] = web.AppKey("state_feed", StateFeed)
 
 
 def change_view(change: Change) -> dict[str, Any]:
-    """Return the JSON of a change: with `value`, with `base64` if the value is not JSON, or with `deleted`."""
+    """Return the JSON of a change: key, revision, and either the new value (see `value_view`) or `deleted`."""
     view: dict[str, Any] = {"key": change.key, "revision": change.revision}
     return view | ({"deleted": True} if change.value is None else value_view(change.value))
 

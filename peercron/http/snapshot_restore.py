@@ -139,7 +139,7 @@ async def _stage(node: NodePort, restore_id: str, parts: tuple[bytes, ...]) -> N
 async def _end_runs(node: NodePort, restore_id: str) -> None:
     """End all live attempts, and wait until they have ended.
 
-    The snapshot may contain a run that is live now. If its attempt went on during the restore, it would run twice.
+    The snapshot may contain a run that is live now. Unless its attempt ends first, the work would be done twice.
     """
     await _propose_with_retries(node, EndRuns(restore_id))
     try:

@@ -23,7 +23,7 @@ SSE = "text/event-stream"
 
 
 class Source(Protocol):
-    """The changes for one client, and the position up to which the client has them."""
+    """Supplies the changes of a resource to one client's stream. Its position marks how far the stream has got."""
 
     @property
     def resource(self) -> Resource:

@@ -34,7 +34,7 @@ class InnerRequest(web.Request):
     """A request that arrived inside another request.
 
     Args:
-        outer: the request that contains this one. If it has an access token, this request gets the same one.
+        outer: the enclosing request. The inner request inherits its access token, if any.
         method: HTTP method.
         target: path and query, exactly as the client wrote them. A retry with the same Idempotency-Key must have the
             same target.
@@ -55,15 +55,15 @@ class InnerRequest(web.Request):
         message = RawRequestMessage(
             method, target, HttpVersion11, CIMultiDictProxy(own), (), False, None, False, False, url
         )
-        # The task of the outer request may have ended (see `sequential_write_shortcut`), so use the current one.
+        # Use the current task, because the outer request's task may have ended (see `sequential_write_shortcut`).
         task = asyncio.current_task()
         assert task is not None, "aiohttp handles each request in a task"
         super().__init__(message, outer.content, outer.protocol, outer.writer, task, task.get_loop())
         self._body, self._app = body, outer.app
         #: Whether the client has stopped waiting for the response. It may still be connected.
         self.is_abandoned = False
-        #: Callback that tells the client, before the response, that the leader has accepted its change. None if the
-        #: client has not asked for this early message.
+        #: Callback that sends the client an early message: the leader has accepted the change. The response follows
+        #: later. None if the client has not asked for this message.
         self.on_accepted: Callable[[], None] | None = None
 
     @property

@@ -28,7 +28,8 @@ JSON_FIELD: Final = "payload"
 FORM_FIELDS_MAX: Final = 1_000
 #: If a body has more fields than this, only those with the shortest values can become params of the run.
 FIELDS_CONSIDERED_MAX: Final = 1_000
-#: Maximum size of an event's params if the job sends them as HTTP headers. Many servers accept only 8 KiB of headers.
+#: Maximum size of the params that an HTTP job gets from a service like GitHub. The job sends its params as headers, and
+#: many servers accept only 8 KiB of headers.
 HEADER_PARAMS_BYTES_MAX: Final = 4 * 1024
 #: Headers that name the event: those of GitHub, GitLab, Gitea, Gogs and Bitbucket. Gitea and Forgejo also send
 #: GitHub's header.
@@ -74,7 +75,7 @@ def json_in_form(body: bytes) -> bytes:
 
 
 def read_event(headers: Mapping[str, str], fields: Mapping[str, Any]) -> Event:
-    """Return the event's name and id: from the headers, or from the body, as Stripe and Standard Webhooks send them."""
+    """Return the event's name and id. Most senders use headers; Stripe and Standard Webhooks also use the body."""
     name = next((headers[header] for header in EVENT_HEADERS if header in headers), "")
     event_id = next((headers[header] for header in _ID_HEADERS if header in headers), "")
     if not name and (STRIPE in headers or STANDARD in headers):
@@ -83,12 +84,12 @@ def read_event(headers: Mapping[str, str], fields: Mapping[str, Any]) -> Event:
 
 
 def fitting_params(fields: Mapping[str, Any], task: Task, *, of_service: bool) -> FittingParams:
-    """Return the fields that can be params of a run with this task.
+    """Return the fields that are valid as params for this task.
 
-    If they exceed the limits of params, the fields with the shortest values are kept.
+    If they are too many or too large, the fields with the shortest values are kept.
 
-    `of_service`: True if the fields come from a service like GitHub, where nobody can rename them. A field whose name
-    is invalid for a param is then left out. Without `of_service`, such a field raises ConfigError.
+    Raises ConfigError if a field's name is invalid for a param. With `of_service`, such a field is left out instead:
+    it comes from a service like GitHub, so the user cannot rename it.
     """
     given = [(name, _as_text(value)) for name, value in fields.items()]
     taken, variables = set[str](), set[str]()

@@ -60,7 +60,7 @@ _token = msgspec.json.Decoder(_Token, strict=True)
 def direct_write(frame: RequestFrame) -> PutKey | ReleaseLock | None:
     """Return the command for a request that writes a key or releases a lock.
 
-    Returns None if the request does something else, or is not plain: if it has a query or unusual headers.
+    Returns None for any other request, and for one with a query or unusual headers.
     """
     key, is_json_body = frame.headers.get("Idempotency-Key"), frame.headers.get("Content-Type") == JSON
     if not _HEADERS.issuperset(frame.headers):
@@ -82,7 +82,7 @@ def direct_write(frame: RequestFrame) -> PutKey | ReleaseLock | None:
 def lock_to_acquire(frame: RequestFrame) -> dict[str, str] | None:
     """Return the path parameters (namespace and name) of a request that acquires a lock.
 
-    Returns None if the request does something else, or is not plain: if it has a query or unusual headers.
+    Returns None for any other request, and for one with a query or unusual headers.
     """
     key, path = frame.headers.get("Idempotency-Key", ""), _ACQUIRE.fullmatch(frame.target)
     is_plain = _HEADERS.issuperset(frame.headers) and 0 < len(key) <= IDEMPOTENCY_KEY_MAX and key.isascii()

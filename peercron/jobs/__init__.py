@@ -11,8 +11,8 @@
                 index(page)
                 await ctx.checkpoint(page + 1)
 
-A node that is started with `--import MODULE` creates a job for each class in the module. By default, the code
-runs in processes of its own.
+A node that is started with `--import MODULE` creates a job for each class in the module. By default, the jobs
+run outside the node's process.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ from peercron.jobs.django_setup import set_up_django
 from peercron.jobs.job_class import Job, name_of
 from peercron.json_conversion import definition_json
 
-#: Keys of jobs.toml that a class cannot have as attributes, or that this module sets itself.
+#: Keys of jobs.toml that are not copied from the attributes of a class. This module sets some of them itself.
 NOT_ATTRIBUTES = frozenset({"command", "shell", "http", "tcp", "class", "owner", "name", "background"})
 #: The default of `timeout` for jobs that run in the process of an application.
 IN_PROCESS_TIMEOUT = "1m"
@@ -156,8 +156,8 @@ def _misspelt_keys(kind: type[Job], known: list[str]) -> list[tuple[str, str]]:
 
     Without this check, a typo would be silently ignored.
 
-    Attributes that resemble one of LATER_KEYS are allowed: older classes may have `slow` and `pages`, which resemble
-    `flow` and `tags`.
+    The check ignores LATER_KEYS, so that classes written before those keys existed still load. For example, an
+    attribute `slow` or `pages` would otherwise count as a typo of `flow` or `tags`.
     """
     from peercron.config.fields import nearest
 

@@ -48,7 +48,7 @@ class Facts:
 
     #: Key of the job: "namespace/name".
     job: str
-    #: The same for all attempts of the run. Use it as an idempotency key.
+    #: Id of the run. All attempts have the same one, so use it as an idempotency key.
     run_id: str
     #: The time that the run was scheduled for, or the time of the request or event that started it. In UTC.
     slot: datetime
@@ -77,7 +77,7 @@ class Facts:
     #: Body of the webhook call that started the run: a JSON value, or bytes if it is not JSON. None if the run has no
     #: webhook body.
     payload: StoredValue = None
-    #: The event that the webhook call names, such as "push". Empty if no event was named.
+    #: Name of the webhook event, such as "push". Empty if the sender gave no name.
     event: str = ""
     #: The results of the earlier steps of the flow, by job: what `run` returned, or the result that the command wrote.
     results: Mapping[str, dict[str, JsonValue]] = field(default_factory=dict)

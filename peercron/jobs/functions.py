@@ -43,7 +43,7 @@ class JobFunction(Protocol[P, Q, R]):
         """Call the function here and now."""
         ...
 
-    # Type checkers check the function's arguments only in the first overload, which has neither `delay` nor `key`.
+    # If a call has `delay` or `key`, type checkers cannot check the arguments that are meant for the function.
     @overload
     async def enqueue(self, *args: Q.args, **kwargs: Q.kwargs) -> int: ...
     @overload
@@ -93,14 +93,16 @@ class CallableClass(type):
         return created
 
     async def enqueue(cls, *args: object, delay: Duration | None = None, key: str | None = None, **more: object) -> int:
-        """Put a call with these arguments into the queue of the job, and return the id of the item.
+        """Put an item with these arguments into the job's queue, and return the item's id.
 
-        A node calls the function soon, or after the delay. `key` prevents duplicates: nothing is added if an item with
-        the same key is in the queue or was recently acknowledged. Works anywhere a `Client` works.
+        A node then calls the function with the arguments, soon or after `delay`. `key` prevents duplicates: nothing is
+        added if an item with the same key is in the queue or was recently acknowledged.
+
+        This method works anywhere a `Client` works.
 
         Raises:
             TypeError: the job has no queue, or the function does not take these arguments.
-            ValueError: the arguments are too long for a call.
+            ValueError: the arguments are longer than ITEM_VARIABLE_BYTES_MAX as JSON.
         """
         from peercron.client import Client
         from peercron.client.request_encoding import as_json
@@ -264,8 +266,8 @@ def with_arguments(function: Run) -> Run:
 def arguments_of(function: Run, ctx: Any) -> dict[str, Any]:
     """Return the arguments for a run. Raises ArgumentError if one is missing or has the wrong type.
 
-    Unknown params are ignored, because a webhook call may have more fields than the function needs. A name that
-    looks like a mistyped parameter is logged.
+    Unknown params are ignored, because a webhook call may have more fields than the function needs. If an unknown
+    param looks like a typo, a warning is logged.
     """
     given: Mapping[str, Any] = ctx.item if isinstance(ctx.item, dict) else ctx.params
     found: dict[str, Any] = {}

@@ -29,15 +29,17 @@ class Job:
 
     With `queue = "mail"` the job processes a queue. Each item starts a run, which finds the payload in `ctx.item`. If
     the run succeeds, the item is removed. Otherwise the item returns to the queue, or becomes a dead letter after too
-    many tries. `concurrency` limits how many of these runs there are at a time. With `mode = "queue"` the job also has
-    a schedule: each slot puts an item into the queue, and the first node that can start another run processes it.
+    many tries. `concurrency` limits how many of these runs there are at a time.
+
+    With `mode = "queue"`, the job fills its queue itself: each slot of its schedule adds one item. The first node that
+    can start another run processes the item.
 
     A plain `def run` runs in a thread. The run succeeds when `run` returns. If it raises an exception, the run fails,
     and its output has the traceback.
     """
 
-    #: Name of the job. With a name, the class can be renamed without creating a new job. Default: the name of the class
-    #: in lower case with dashes.
+    #: Name of the job. Default: the name of the class in lower case with dashes. If you set `name`, you can rename the
+    #: class without creating a new job.
     name: ClassVar[str] = ""
     #: True: the class is only a base for others and not a job itself. Subclasses do not inherit this.
     abstract: ClassVar[bool] = False
@@ -76,8 +78,7 @@ async def perform(kind: type[Job], context: RunContext) -> Any:
     # If a decorator has made the class from a function, `kind()` may call that function. `kind._instance()` always
     # creates an object of the class.
     job: Job = getattr(kind, "_instance", kind)()
-    # A decorator may have wrapped a coroutine function in a plain function, or the other way round. In both cases,
-    # `run` returns a coroutine.
+    # Look through the decorators of `run`. It counts as async if the function or any of its wrappers is `async def`.
     if inspect.iscoroutinefunction(inspect.unwrap(job.run, stop=inspect.iscoroutinefunction)):
         work_of_run: Any = job.run(context)
         return await work_of_run

@@ -142,7 +142,7 @@ def _read_head(document: Mapping[str, object], add_problem: AddProblem) -> str:
 
 
 def _list_of_jobs(jobs: object) -> object:
-    """Return the tables [jobs.NAME], or a single table [jobs], as a list of jobs. Return any other value unchanged."""
+    """Convert jobs that are written as [jobs.NAME] or as one [jobs] to a list. Return any other value unchanged."""
     if not isinstance(jobs, dict) or not jobs:
         return jobs
     if isinstance(jobs.get("name"), str):
@@ -242,7 +242,7 @@ def _with_defaults(table: object, defaults: Mapping[str, object]) -> object:
     guarantee, mode = table.get("guarantee"), table.get("mode", defaults.get("mode"))
     skipped |= {"retry"} if guarantee and respelled("guarantee", guarantee, Guarantee) == "at_most_once" else set()
     mode = respelled("mode", mode, Mode) if mode else Mode.SINGLE
-    # The default of `flow` applies only to jobs that begin flows, not to jobs with `after`.
+    # `flow` is a setting for the first job of a flow, so a job with `after` does not get it from [defaults].
     skipped |= {"flow"} if "after" in table else set()
     skipped |= {key for key, needed in _DEFAULTS_OF_MODE.items() if mode != needed}
     skipped |= {key for key, tasks in KEYS_OF_TASKS.items() if not set(tasks) & table.keys()}

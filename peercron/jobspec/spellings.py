@@ -34,7 +34,7 @@ DURATION_KEYS = frozenset(
         "output",
     }
 )
-#: These tables have a short form: `retry = 3` means `retry = {max = 3}`. Each maps to the key that gets the value.
+#: Table -> the key that its short form sets. For example, `retry = 3` is short for `retry = {max = 3}`.
 MAIN_KEYS = {"retry": "max", "misfire": "policy", "http": "url", "flow": "overlap", "notify": "to"}
 #: Key of jobs.toml -> what other products call it.
 _SYNONYMS = {

@@ -276,7 +276,8 @@ def _render_http(task: HttpTask) -> dict[str, Any]:
     content = {"body": task.expect_body} if task.expect_body else {}
     content |= {"json": _rendered_json(task.expect_json)} if task.expect_json else {}
     if content:
-        table["expect"] = {"status": statuses, **content}  # even an empty `status` is written, as in release 0.2.0
+        # Write `status` even if it is empty, because programs written for release 0.2.0 expect this key.
+        table["expect"] = {"status": statuses, **content}
     elif statuses:
         table["expect"] = statuses
     return table | ({"ca": task.ca} if task.ca else {})

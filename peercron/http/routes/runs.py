@@ -45,7 +45,7 @@ _PLACE = re.compile(r"(-1|[0-9]{1,15})~([0-9]{1,15})~(.{1,99})")
 
 
 async def list_runs(request: web.Request) -> web.Response:
-    """List live and recent runs, the newest first. ?job= selects one job, and ?state= one state.
+    """List live and recent runs, the newest first. ?job= and ?state= filter the list.
 
     If there are more runs than `limit`, the response has `next`. Give it as `after` to get the next page. With ?job=,
     the list is not paginated, because few runs are kept for each job.
@@ -139,7 +139,7 @@ async def read_payload(request: web.Request) -> web.Response:
     if payload is None:
         dropped = f"the payload of run {run_id} was dropped to make room for newer ones"
         raise Refused("not_found", dropped if run.payload_bytes else f"run {run_id} has no payload")
-    # Do not send the payload's own media type. With it, a browser would show a stranger's HTML as a page of this node.
+    # Ignore the payload's media type. Otherwise a browser could show a stranger's HTML as a page of this node.
     return web.Response(body=b"".join(payload.parts), content_type="application/octet-stream")
 
 

@@ -122,7 +122,10 @@ async def cas_key(request: web.Request) -> web.Response:
 
 
 async def incr_key(request: web.Request) -> web.Response:
-    """Add `by` (default 1) to a key whose value is a whole number. A new key starts at 0 and may get a `ttl`."""
+    """Add `by` (default 1) to a key whose value is a whole number.
+
+    A missing key is created and starts at 0. `ttl` applies only in this case.
+    """
     namespace, name = _namespace_and_key(request)
     fields = await read_fields(request, "by", "ttl")
     by = fields.integer("by", 1, low=-NUMBER_MAX, high=NUMBER_MAX)
@@ -144,7 +147,7 @@ def _namespace_and_key(request: web.Request) -> tuple[str, str]:
 
 
 def _written_response(request: web.Request, done: Done) -> web.Response:
-    """Answer from the result of the command, not from the state, which another client may have changed since."""
+    """Return the response to a write. The revision comes from `done`, because the key may have changed again since."""
     namespace, name = _namespace_and_key(request)
     return json_response(
         {"namespace": namespace, "key": name, "revision": done.index}, headers=revision_etag(done.index)

@@ -46,7 +46,10 @@ async def digest(request: web.Request) -> web.Response:
 
 
 async def livez(request: web.Request) -> web.Response:
-    """Check whether the node process works. Restart it on status 503. Does not depend on the quorum or the leader."""
+    """Check whether the node process works. Status 503 means that you should restart it.
+
+    The result does not depend on the quorum or the leader.
+    """
     is_alive = node_of(request).alive()
     # ?verbose has no effect here, because there is only one check. This call only rejects an invalid value.
     query_flag(request, "verbose")

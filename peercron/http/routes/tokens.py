@@ -38,9 +38,9 @@ async def create_token(request: web.Request) -> web.Response:
     To keep the token out of this response too, create it yourself (pcr_ and 40 random hexadecimal digits) and send its
     SHA-256 as `digest`.
 
-    You must create the first token of a cluster in this way, and also send the token itself in the header
-    `Authorization`. This proves that you have the token and will not be locked out once the cluster requires one.
-    Neither step is needed if you use a root credential, which is made from the cluster's secret.
+    For the first token of a cluster, you must send both `digest` and, in the header `Authorization`, the token itself.
+    This proves that you have the token and will not be locked out once the cluster requires one. The rule does not
+    apply if you use a root credential, which is made from the cluster's secret.
     """
     command, token = _create_command(await read_fields(request, "name", "scopes", "expires", "digest"))
     if not node_of(request).access().required and not _is_shown(request, command.digest) and not is_root(request):

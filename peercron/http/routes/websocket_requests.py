@@ -70,8 +70,8 @@ class FrameConnection:
         self._acquire_route, self._writes = acquire_route(request.app), DirectWrites(request)
         #: Id of a pending request -> the task that answers it.
         self._pending: dict[int, asyncio.Task[None]] = {}
-        #: The pending requests by id. They may wait, for example for a lock, so they must be told when the client
-        #: disconnects. Writes that `DirectWrites` carries out are not listed.
+        #: Id -> pending request, except for the writes that `DirectWrites` carries out. A request may be waiting, for
+        #: example for a lock, so it must be told when the client disconnects.
         self._inner: dict[int, InnerRequest] = {}
         self._pending_bytes = 0
         self._responses: list[ResponseFrame] = []
