@@ -1,8 +1,10 @@
 """Makes sure that no process of an earlier guardian is alive before a new guardian starts.
 
-The guardian and its shepherds hold a lock, and a shepherd exits only when its attempt's processes are dead. A free lock
-therefore means that nothing is left. There is one exception: if a shepherd was killed, its attempt's processes may live
-on without holding the lock. This module finds them through the attempt records.
+The guardian runs each attempt under a child process, a shepherd. The guardian and all shepherds share one file lock. A
+shepherd exits only when its attempt's processes are dead, so a free lock normally means that nothing is left.
+
+If a shepherd was killed, its attempt's processes may live on without holding the lock. This module finds them through
+the attempt records.
 
 Processes that a job keeps in the background are left alone. Their shepherd has released the lock.
 """

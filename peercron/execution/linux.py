@@ -56,7 +56,7 @@ def unshare_files() -> bool:
 def set_oom_score(score: str) -> str | None:
     """Set oom_score_adj: how early the kernel kills this process when memory runs out.
 
-    Returns the old value, or None if nothing changed. Lowering the value needs a privilege; restoring it does not.
+    Returns the old value, or None if nothing changed. Lowering the value needs a privilege, except to undo an increase.
     """
     try:
         descriptor = os.open("/proc/self/oom_score_adj", os.O_RDWR | os.O_CLOEXEC)

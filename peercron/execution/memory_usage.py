@@ -20,8 +20,10 @@ def exceed(processes: Iterable[Process], limit: int) -> bool:
     """Tell whether the processes together use more memory than `limit` bytes.
 
     Memory that several of them share counts once. Mapped programs and files do not count, because the kernel can drop
-    them at any time. Reading the exact sizes is slow, and can wait for a process that hangs. So they are read only if
-    the approximate sizes, which the kernel always knows, together exceed the limit.
+    them at any time.
+
+    Reading the exact size of a process is slow, and can block if the process hangs. So this function first adds up
+    upper bounds, which the kernel always knows. It reads the exact sizes only if that sum exceeds the limit.
     """
     pids = [process.pid for process in processes]
     if sum(_read(pid, "status", _MOST) or 0 for pid in pids) <= limit:

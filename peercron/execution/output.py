@@ -74,7 +74,7 @@ class Output:
         """
         mark = f"\n... the rest of the output is lost: {self.error} ...\n".encode()
         with contextlib.suppress(OSError):
-            # Write no note into an empty file. If the file stays empty, users see the tail that the cluster keeps.
+            # Leave an empty file empty: users then see the tail from the replicated state instead of the file.
             if size := os.fstat(file).st_size:
                 os.pwrite(file, mark, max(0, size - len(mark)))
 

@@ -22,7 +22,10 @@ _libc = ctypes.CDLL(None)
 
 
 class Spawner:
-    """Starts each program in a new session, with no signal blocked and `default_signals` at their default action."""
+    """Starts each program in a new session.
+
+    In the program, no signal is blocked, and the signals in `default_signals` have their default action.
+    """
 
     def __init__(self, default_signals: Iterable[int]) -> None:
         self._attributes = ctypes.create_string_buffer(_OBJECT_BYTES)

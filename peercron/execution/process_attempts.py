@@ -128,7 +128,7 @@ class CommandAttempts:
             self.launch(attempt.spec, attempt.spec.task)  # type: ignore[arg-type] # the task was launched before
 
     def end_all(self, reason: str) -> None:
-        """End all attempts, except those that already run and may outlive a session."""
+        """End all attempts. An attempt with `outlives_session` is spared if the guardian already has it."""
         for key, attempt in tuple(self._running.items()):
             if attempt.is_with_guardian:
                 attempt.is_ending = True
@@ -174,7 +174,7 @@ class CommandAttempts:
             self._on_started(attempt.spec, message["started_ms"])
         elif message["is"] == "held":
             self._on_prepared(attempt.spec)
-        elif message["is"] == "ended":  # no "else": a newer guardian may send unknown messages
+        elif message["is"] == "ended":  # other kinds are ignored: a newer guardian may send unknown ones
             result = _result(attempt.spec, message)
             if result.never_started and result.reason == _LATE_LEASE and not attempt.is_ending:
                 attempt.waits_for_lease = True  # this machine is so busy that the lease was renewed too late

@@ -28,14 +28,14 @@ log = logging.getLogger(__name__)
 
 
 class Supervisor:
-    """Runs the attempts of a node with one event loop and one guardian.
+    """Runs the attempts of a node. It uses one event loop and one guardian process.
 
     The callbacks are called in that loop, but never while `launch`, `release` or `stop` runs. `on_started` gets the run
-    id, the token and the start in ms; `on_finished` gets the result.
+    id, the token and the start time in ms; `on_finished` gets the result.
 
     Attempts run only under a lease: call `set_lease` before the first `launch`, and again before the lease ends. A node
     that needs no lease passes `math.inf`. Attempts with deadlines of their own (`until`) need no lease. A command that
-    is launched after the end of the lease waits for the next one. If `running_max` attempts run already, a further one
+    is launched after the end of the lease waits for a new lease. If `running_max` attempts run already, a further one
     is refused and reported as lost.
 
         supervisor = Supervisor(ExecutionConfig(data_dir, "a"), SystemClock(), on_started=…, on_finished=…)
@@ -149,10 +149,10 @@ class Supervisor:
         self._calls.set_lease(stop_at_monotonic_s)
 
     async def kill_all(self, reason: str) -> None:
-        """End all attempts that do not outlive a session, and wait until they are dead.
+        """End all attempts that depend on the node's session, and wait until they are dead.
 
-        Call this when the session was lost. Processes that do not exit after TERM get KILL at the lease's KILL deadline
-        at the latest, and are dead soon afterwards.
+        Call this when the session was lost. Processes get TERM first. Those that do not exit get KILL no later than the
+        lease's KILL deadline, and are dead soon afterwards.
         """
         self._end_held(AttemptState.LOST, reason, list(self._ready))
         self._commands.end_all(reason)

@@ -37,9 +37,9 @@ from peercron.jobs.tracebacks import format_traceback
 #: Exit codes of a worker.
 CANCELLED = 128 + signal.SIGTERM
 FAILED = 1
-#: When memory runs out, the kernel must kill a job before it kills the node.
+#: The worker's oom_score_adj. It is high, so that the kernel kills a job before the node when memory runs out.
 OOM_SCORE = "500"
-#: A job that uses all processors must not keep the node from renewing its lease.
+#: Lowers the worker's priority, so that the node can renew its lease even while a job uses all processors.
 NICE = 5
 #: Importing the cluster client (for locks, queues and state) is slow. So a worker that has been idle for this long
 #: imports the client before any job needs it.
@@ -140,7 +140,10 @@ def _scan(work: dict[str, Any], shepherd: ShepherdSocket) -> None:
 
 
 def _import_jobs(module: str) -> dict[str, Any]:
-    """Import a module. Returns {"document": its jobs}, or on failure a dict with "problem" and maybe "traceback"."""
+    """Import a module, and return {"document": its jobs}.
+
+    If that fails, return a dict with the key "problem", and for some errors also "traceback".
+    """
     try:
         return {"document": class_loader.document(module)}
     except class_loader.JobClassNotFound as error:  # the message says everything: no traceback

@@ -35,7 +35,8 @@ from peercron.execution.interfaces import AttemptSpec, ExecutionConfig, Imported
 log = logging.getLogger(__name__)
 
 #: A worker gets the module search path of the node, because the worker's working directory and PYTHONPATH may differ.
-#: Do not rename `worker.main`: a node of release 0.2.0 that still runs after an upgrade imports it from the new files.
+#: Do not rename `worker.main`. A node of release 0.2.0 may keep running while its files are upgraded, and its workers
+#: then import that name from the new files.
 _PROGRAM = (
     "import json, sys; sys.path[:] = json.loads(sys.argv[1]);"
     " from peercron.execution.worker import main; main(json.loads(sys.argv[2]))"
@@ -137,7 +138,7 @@ class WorkerPool:
             return [ImportedModule(**each) for each in result["modules"]]
         if len(modules) == 1:
             return [ImportedModule(modules[0], None, result["reason"], result["output_tail"].strip())]
-        # One of the modules has ended the process, or takes too long. Import each module separately to find that one.
+        # One module made the importing process exit or time out. Import each module separately to find out which.
         return [found for module in modules for found in await self.scan([module])]
 
     async def _try_scan(self, modules: Sequence[str]) -> dict[str, Any]:
@@ -155,7 +156,7 @@ class WorkerPool:
             if self._send({"do": "assign", "worker": "", "launch": launch}):
                 result = await ended
             if result["outcome"] == "lost":
-                # The guardian or the node's lease may be missing for a moment. After this pause, `scan` tries again.
+                # The node probably has no guardian or no lease right now. After this pause, `scan` tries again.
                 await asyncio.sleep(IMPORT_PAUSE_S)
             elif result["outcome"] == "succeeded":
                 result = result | {"modules": json.loads(await asyncio.to_thread(path.read_bytes))}
@@ -199,7 +200,7 @@ class WorkerPool:
             self._pause_timer.cancel()
 
     def _on_worker_died(self, message: dict[str, Any]) -> None:
-        """Pause before starting the next worker. An import probably killed this worker, and would kill the next too."""
+        """Delay the next worker. This one probably died while importing a module, and the next would die there too."""
         if self._pause_timer is not None or not self._modules:
             return
         tail = message["output_tail"].strip().rpartition("\n")[2]

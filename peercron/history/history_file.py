@@ -85,7 +85,7 @@ class HistoryFile:
         self._connection: sqlite3.Connection | None = None
         #: (uid, key) of a job -> its id in the table `jobs`.
         self._jobs: dict[tuple[str, str], int] = {}
-        #: Every run or slot that ended at this instant or earlier was written to the file, or ended during a `Gap`.
+        #: All runs and slots that ended at or before this instant were written to the file, except those in a `Gap`.
         self.through_ms = 0
         #: The `ClusterState.generation` from which the newest rows come. 0: unknown, because the file is new.
         self.generation = 0
@@ -197,7 +197,7 @@ class HistoryFile:
             deleted = trim_by_age(connection, now_ms - self.retention.keep_ms, own_before_ms)
             return deleted + trim_by_size(connection, self.retention.bytes_max)
         finally:
-            # Jobs may have been deleted, even if there was an error. SQLite can give their ids to other jobs.
+            # Forget the cached ids, even after an error: jobs may have been deleted, and SQLite can reuse their ids.
             self._jobs.clear()
 
     def _values(self, connection: sqlite3.Connection, row: HistoryRow) -> tuple[Any, ...]:

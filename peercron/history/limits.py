@@ -11,8 +11,8 @@ WAITING_MAX: Final = 50_000
 ROWS_PER_WRITE_MAX: Final = 5_000
 #: Maximum number of rows in one page when a node copies the history of another node.
 ROWS_PER_COPY_MAX: Final = 2_000
-#: The node adds rows to the file only while the disk has enough free space. Enough is the smaller of FREE_BYTES_MIN and
-#: FREE_SHARE_MIN times the disk's size. This space is reserved for the Raft log: a node stops if it cannot write there.
+#: The node adds rows to the file only while at least min(FREE_BYTES_MIN, FREE_SHARE_MIN * disk size) bytes are free.
+#: This space is reserved for the Raft log: a node stops if it cannot write its log.
 FREE_BYTES_MIN: Final = 100 << 20
 FREE_SHARE_MIN: Final = 0.05
 #: When the file is larger than its limit, rows are deleted until the data takes only this fraction of the limit.

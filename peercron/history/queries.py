@@ -211,12 +211,11 @@ def gaps(connection: sqlite3.Connection, since_ms: int, until_ms: int) -> list[G
 
 
 def too_old_ms(connection: sqlite3.Connection, jobs: Collection[str] = ()) -> int:
-    """Return the instant before which runs may be missing because of their age. 0: no run was deleted for its age.
+    """Return the cutoff before which --keep-history has deleted runs, or 0 if it has deleted none.
 
-    Normally this is the cutoff at which --keep-history last deleted runs. A job with a longer `keep.history` may still
-    have runs from before that cutoff. For such a job, the instant is the end of its oldest run.
+    A job with a longer `keep.history` may still have older runs. The cutoff of such a job is the end of its oldest run.
 
-    `jobs`: keys of the jobs to look at. If their instants differ, the latest is returned. Empty: all jobs.
+    `jobs`: keys of the jobs to look at. If their cutoffs differ, the latest is returned. Empty: all jobs.
     """
     found = connection.execute("SELECT value FROM about WHERE key = 'dropped_ms'").fetchone()
     if found is None:
@@ -236,9 +235,7 @@ def _first_ended_ms(connection: sqlite3.Connection, key: str) -> int:
 
 
 def dropped_ms(connection: sqlite3.Connection, since_ms: int, jobs: Collection[str] = ()) -> int:
-    """Return the cutoff up to which runs of these jobs were deleted, or 0 if the cutoff is before `since_ms`.
-
-    Each job has its own cutoff. The latest one is returned.
+    """Return the latest instant up to which one of these jobs has had runs deleted, or 0 if it is before `since_ms`.
 
     This covers only runs that were deleted because the history file was too large, or because of the job's own
     `keep.history`. For runs that were deleted because of --keep-history, see `too_old_ms`.

@@ -131,9 +131,8 @@ def _delete_oldest(connection: sqlite3.Connection, job: int, excess: int) -> int
 def _delete_jobs_without_runs(connection: sqlite3.Connection) -> None:
     """Delete the jobs that have no runs left, except those that queries still need.
 
-    Runs are deleted up to a cutoff, which is stored as `dropped_ms`: in `jobs` for each job, and in `about` for the
-    whole file. A job stays if its own cutoff is later than that of the file. Queries need the job's cutoff to report
-    its deleted runs as missing.
+    To report deleted runs as missing, queries read `dropped_ms`, the instant up to which runs were deleted. Each job
+    has such a value, and the table `about` has one for the whole file. A job stays if its value is the later one.
     """
     connection.execute(
         "DELETE FROM jobs WHERE NOT EXISTS (SELECT 1 FROM runs WHERE runs.job = jobs.id)"

@@ -17,8 +17,8 @@ _TIMED: Final = "outcome = 0 AND started_ms IS NOT NULL"
 #: The percentiles of a week are computed from at most about this many successful runs. If there are more, a sample is
 #: used.
 SAMPLE: Final = 10_000
-#: Multiplier in the hash of a run's slot. The hash decides whether the run is in the sample, and so spreads the sample
-#: over the whole week.
+#: Runs are picked for the sample by a hash of their slot, so that the sample covers the whole week. This is the
+#: multiplier of that hash.
 _SPREAD: Final = 40_503
 _OF_JOB: Final = "job IN (SELECT id FROM jobs WHERE key = ?) AND slot_ms BETWEEN ? AND ?"
 

@@ -115,8 +115,8 @@ async def authorize(request: web.Request, scope: Scope) -> None:
             raise
         # This node may have refused a valid request, because its list of tokens can be out of date in two ways:
         # - Another node has created the token just now.
-        # - This node has just started and is still applying its log. It may know no valid token yet, and so refuse
-        #   every request. A later entry of the log can change that: it restores a snapshot, or revokes the last token.
+        # - This node has just started and is still applying its log. If the unapplied entries restore a snapshot or
+        #   revoke the last token, the node may know no valid token, and refuse every request until it has caught up.
         await request.app[TOKEN_SYNC].look_up(node)
         if node.access().required and not node.access().tokens:
             raise NoLeader("this node has just started and does not know the access tokens yet") from None

@@ -14,10 +14,10 @@ from peercron.execution.lease import now
 
 
 class MemoryLimit:
-    """The memory limit of one attempt. The kernel enforces it with a cgroup, if it can.
+    """The memory limit of one attempt. If a cgroup can be created, the kernel enforces the limit.
 
-    Otherwise the attempt's shepherd regularly adds up the memory of its descendants. The guardian must not do this:
-    reading the memory usage of a hung process can block, and a blocked guardian would hold up all attempts.
+    Otherwise this process (the shepherd) regularly adds up the memory of its descendants. Reading the memory usage of a
+    hung process can block. So this check must not move to the guardian, where it would hold up all attempts.
 
     Args:
         limit: in bytes. 0: no limit.

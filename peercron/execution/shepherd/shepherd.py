@@ -42,8 +42,8 @@ from peercron.execution.shepherd.spawn import CannotSpawn, can_spawn, spawn_comm
 from peercron.execution.shepherd.wait_for_background import stay_with_background
 from peercron.execution.termination import Termination
 
-#: By default, Linux lets a pipe grow to at most this size. At the end of an attempt, the shepherd reads only about this
-#: many more bytes from the output pipe, because a background process could keep writing for ever.
+#: When an attempt ends, the shepherd drains the output pipe. It stops after about this many bytes, because a background
+#: process could keep writing for ever. By default, a pipe on Linux cannot hold more than this.
 PIPE_BYTES_MAX = 1024 * 1024
 
 
@@ -114,7 +114,7 @@ class Shepherd:
         self._childless = False
         self._usage = Usage()
         self._result_files: StepResult | None = None
-        #: (result of a job class as JSON, why the result was dropped). At least one of the two is empty.
+        #: The result of a job class: (its JSON, "") if it was kept, or ("", the reason) if it was dropped.
         self._worker_result: tuple[str, str] = "", ""
 
         self._output = self._new_output()
@@ -441,7 +441,7 @@ class Shepherd:
         instant = now()
         if self._report_start_at <= instant:
             self._send_start()
-        if self._kill_deadline() <= instant:  # the guardian should have ended the attempt by now, so it must be hung
+        if self._kill_deadline() <= instant:  # the guardian must be hung, or it would have ended the attempt by now
             reason = reasons.DEADLINE_PASSED if self._launch["until"] else reasons.LEASE_ENDED
             self._end(reason, kill_at=self._kill_deadline())
         if self._memory.is_exceeded(instant):

@@ -24,7 +24,7 @@ class CannotSpawn(Exception):
 
 
 def can_spawn(launch: Launch) -> bool:
-    """Return whether the command can start without any Python code in its process."""
+    """Return whether the command can start with posix_spawn, which allows no setup in the new process."""
     return not (launch["worker"] or launch["held"] or launch["user"] or launch.get("memory"))
 
 
@@ -52,7 +52,7 @@ def spawn_command(launch: Launch, *, mark: str, output: int, death_signal: Death
             pid = _spawner().spawn(path, argv, environment, (stdin, output, output))
         except Exception as error:
             raise CannotSpawn from error
-        # If this process dies before `protect`, the kernel does not kill the command. Then the guardian kills it.
+        # After `protect`, the kernel kills the command if this process dies. Until then, the guardian does that.
         with contextlib.suppress(OSError):
             death_signal.protect(pid)
         return pid

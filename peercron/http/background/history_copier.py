@@ -46,7 +46,7 @@ class CopyPage(msgspec.Struct):
     """A page of the history for another node, the oldest rows first.
 
     `gaps`: periods for which the sender itself may lack runs, each as the values of a `Gap`.
-    `next`: the parameter `after` of the request for the next page. Empty: this is the last page.
+    `next`: the cursor of the next page, to be sent as the query parameter `after`. Empty: this is the last page.
     """
 
     rows: list[HistoryRow]

@@ -86,7 +86,7 @@ class OutageAlerts:
         self._next_try_s = now_s + RETRY_S
 
     async def _tell_ends(self) -> None:
-        """Send the pending recovery messages. A message stays pending until its channel accepts it or is deleted."""
+        """Send the pending recovery messages. Each stays pending until it is accepted, or its channel is deleted."""
         for since_ms, channels in tuple(self._ended.items()):
             accepted = await self._send(NoticeKind.RECOVERED, channels, since_ms)
             left = [name for name in channels if name not in accepted and name in self._node.state.channels]
