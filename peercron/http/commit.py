@@ -23,7 +23,7 @@ log = logging.getLogger(__name__)
 
 #: The name that is logged for an anonymous caller.
 ANYONE = "anyone"
-#: Maximum length of an Idempotency-Key. It leaves room for a suffix like "#2", which numbers the commands of a request.
+#: Maximum length of an Idempotency-Key. It leaves room for a suffix, such as "#2" for the second command of a request.
 IDEMPOTENCY_KEY_MAX = NAME_LENGTH_MAX - 8
 #: How many commands a request with an Idempotency-Key has proposed so far.
 COMMITS: web.RequestKey[int] = web.RequestKey("commits", int)
@@ -62,12 +62,12 @@ async def commit(request: web.Request, command: Command) -> Done:
     """Propose a command and wait until this node has applied it, so that the response can show the new state.
 
     With an `Idempotency-Key`, a request is carried out only once, even if the client sends it again to another node.
-    The response is then made from the first result. If a request commits several commands, a number after the
-    key tells them apart.
+    The cluster stores the result of the first try, and answers a retry with it. If a request commits several commands,
+    a number after the key tells them apart.
 
-    A client that retries sends `Idempotency-Since`: the Peercron-Index that it knew before its first try. The cluster
-    refuses the retry if it has already dropped stored results that are newer than this index. It can then no longer
-    tell whether the first try was carried out.
+    Old results are dropped. So a retry has the header `Idempotency-Since`: the Peercron-Index that the client knew
+    before its first try. If results after that index were dropped, the first try's result may have been among them.
+    The cluster then refuses a retry for which it has no result.
     """
     node = node_of(request)
     done = await propose(node, command, await once_of(request), caller_of(request))

@@ -20,17 +20,18 @@ from peercron.http.sequential_write_shortcut import SequentialWrites
 
 log = logging.getLogger(__name__)
 
-#: Maximum number of connections. They may use at most half of the file descriptors of this process.
+#: Maximum number of connections.
 CONNECTIONS_MAX: Final = 8_192
+#: Connections may use at most 1/2 of the file descriptors of this process.
 DESCRIPTORS_SHARE: Final = 2
-#: When the connection limit is reached, the server closes connections that are idle or have not received their whole
-#: request. It closes at most 1/16 of the limit at a time.
+#: When the connection limit is reached, the server closes connections that are idle or still receiving a request.
+#: It closes at most 1/16 of the maximum number at a time.
 CLOSED_SHARE: Final = 16
 #: Time limit for a client to send the request line and all headers. For the first request, it starts when the client
 #: connects. For each later request, it starts with the request's first byte.
 HEAD_S: Final = 10.0
-#: Longest pause within the body of a request. After a longer one, the server closes the connection. The upload of a
-#: snapshot has a shorter limit, after which the client gets an error.
+#: The server closes the connection if the client pauses for longer than this while it sends the body of a request.
+#: An upload of a snapshot times out after a shorter pause, and the client then gets an error response.
 BODY_PAUSE_S: Final = 90.0
 SWEEP_S: Final = 1.0
 

@@ -87,7 +87,8 @@ async def handle_errors(
 
 
 def _undecodable_header(request: web.Request) -> str:
-    """Return the name of a header that is not valid UTF-8, or "". aiohttp decodes invalid bytes as surrogates."""
+    """Return the name of a header that is not valid UTF-8, or "" if there is none."""
+    # aiohttp decodes invalid bytes as surrogates.
     return next((name for name, text in request.headers.items() if not text.isascii() and _has_surrogate(text)), "")
 
 

@@ -34,7 +34,7 @@ class HistoryPort(Protocol):
         ...
 
     async def add_copies(self, rows: Sequence[HistoryRow | Incident], gap: Gap, left: Sequence[Gap]) -> None:
-        """Add rows from another node, and replace `gap` by `left`: the parts of the gap that are still missing.
+        """Fill `gap` with rows from another node. `left` lists the parts of the gap that are still missing afterwards.
 
         Raises sqlite3.Error or OSError if the history file cannot be written.
         """
@@ -73,9 +73,9 @@ class NodePort(Protocol):
 
     @property
     def credential_key(self) -> bytes:
-        """Key that signs the credentials of root and of runs: the cluster's secret.
+        """The key that signs root credentials and the credentials of runs.
 
-        A node without a cluster secret uses a secret of its own.
+        It is the cluster's secret. A node without a cluster secret uses a secret of its own.
         """
         ...
 

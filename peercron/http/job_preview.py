@@ -37,7 +37,7 @@ def preview(state: ClusterState, definition: Definition, now_ms: int, uid: str, 
 
 
 def schedule_view(state: ClusterState, definition: Definition, now_ms: int, uid: str = "") -> dict[str, Any]:
-    """Return `in_words`, a text that describes the schedule, and `next`, the times of the next runs.
+    """Return a dict with a description of the schedule (`in_words`) and the times of the next runs (`next`).
 
     Times of a cron schedule are in its time zone, all others in UTC. The result is empty if the job has no schedule.
 
@@ -113,7 +113,7 @@ def _notes_on_flows(state: ClusterState, definition: Definition) -> Iterator[str
 
 
 def _fate_of_late_slot(definition: Definition, late_ms: int) -> str:
-    """Return a sentence that says whether a new job still runs although its only slot has passed."""
+    """Describe what happens to a new job whose only slot has passed: it runs at once, or the slot is skipped."""
     window = window_ms(definition.misfire, 0)
     if late_ms > window:
         return (
@@ -124,7 +124,7 @@ def _fate_of_late_slot(definition: Definition, late_ms: int) -> str:
 
 
 def _notes_on_clock_changes(trigger: Trigger, now_ms: int) -> Iterator[str]:
-    """Yield a note if a slot in the next year falls into local time that a clock change (DST) skips.
+    """Yield a note if a clock change (DST) within the next year skips the local time of a slot.
 
     There is no note if the hour field of the cron expression begins with *: such a job has many other slots that day.
     """

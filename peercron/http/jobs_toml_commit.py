@@ -45,7 +45,7 @@ def _parts(command: ApplyJobs) -> Iterator[JobsPart]:
     """Split the jobs of a file into parts, each with a limited number of jobs and bytes."""
     paused, jobs, size, number = dict(command.paused), list[Definition](), 0, 0
     for definition in command.definitions:
-        # The repr of a definition is longer than its encoding, so the part is never too large.
+        # Estimate the size from the repr. That is safe, because the encoded definition is shorter.
         added = len(repr(definition).encode("utf-8", "surrogatepass"))
         if jobs and (len(jobs) == JOBS_PER_PART or size + added > PART_BYTES_MAX):
             yield _part(number, jobs, paused)

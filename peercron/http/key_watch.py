@@ -71,7 +71,7 @@ class _StateChanges:
 
 
 async def _start_index(request: web.Request) -> int:
-    """Return the index that the stream starts after: from Last-Event-ID, from ?from=, or the newest one."""
+    """Return the index after which the stream starts. Last-Event-ID or ?from= sets it; the default is the newest."""
     last = _last_event_index(request)
     if last is not None:
         return last

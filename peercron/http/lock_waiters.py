@@ -113,9 +113,9 @@ class _LockAcquisition:
     async def _wait(self, waiting: Waiting) -> Granted | None:
         """Wait in the queue until the lock is granted. Leave the queue at the timeout, or if the client disconnects.
 
-        Returns None if the client has repeated the request, and the lock was granted to the repeated request. The
-        caller must then propose the command again, which moves the grant to this request. Otherwise the client would
-        lose the lock if the connection of the repeated request broke.
+        A client may send its request again while this one still waits. If the lock is granted to that duplicate, this
+        method returns None. The caller must then propose the command again to move the grant to this request. A grant
+        that stayed with the duplicate would be released if the duplicate's connection broke.
         """
         lock_request, until_s = self._lock_request, self._started_s + self._lock_request.wait_s
         leave = ForsakeLock(
@@ -143,7 +143,7 @@ class _LockAcquisition:
         return state.index < waiting.asked_index or waiting.waiter in state.lock_waiters.get(self._lock_request.key, {})
 
     async def _wait_for_grant(self, waiting: Waiting, timeout_s: float) -> bool:
-        """Return True when the waiter has left the queue, False at the timeout."""
+        """Wait until the waiter has left the queue, and return True. Return False at the timeout."""
         if not self._is_in_queue(waiting):  # the waiter may have left since the caller's check
             return True
         return await self._node.wait_for(("waiter", "", str(waiting.waiter)), timeout_s)
@@ -168,9 +168,9 @@ class _LockAcquisition:
         )
 
     async def _renew_if_needed(self, token: int) -> HeldLock:
-        """Renew the grant, unless it has no TTL or at least FRESH_SHARE of its TTL is certain to be left.
+        """Renew the grant if less than FRESH_SHARE of its TTL may be left. A grant without a TTL needs no renewal.
 
-        If the client has sent the request more than once, always renew the grant: it may be from an earlier try.
+        If the client has sent the request more than once, assume that the grant is old: it may be from an earlier try.
         """
         ttl_ms = self._lock_request.ttl_ms
         if not ttl_ms:

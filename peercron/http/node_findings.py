@@ -25,14 +25,15 @@ from peercron.units import counted
 FREE_BYTES_MIN: Final = 1 << 30
 #: A node with less free disk space than this reports a critical finding.
 FREE_BYTES_CRITICAL: Final = 100 << 20
-#: A log disk or an event loop is slow if more than SLOW_SHARE of its measurements take longer than SLOW_S.
+#: The disk is slow if more than SLOW_SHARE of the writes to the Raft log take longer than SLOW_S. The event loop is
+#: slow if more than SLOW_SHARE of its timers are late by more than SLOW_S.
 SLOW_S: Final = 0.1
 SLOW_SHARE: Final = 0.01
 #: A disk or an event loop is reported as slow only if there are at least this many measurements.
 MEASUREMENTS_MIN: Final = 100
 #: The doctor reports a leader whose planned work is overdue by more than this.
 OVERDUE_MS_MAX: Final = 10_000
-#: Maximum number of names in one finding: names of users, or of channels that send mail.
+#: A finding names at most this many users or mail channels.
 USERS_NAMED: Final = 5
 #: Checks of /readyz that get no finding `node_not_ready`, because other findings report the same problem.
 REPORTED_ELSEWHERE: Final = ("leader", "clock")

@@ -60,10 +60,10 @@ class OutputMailer:
         self.server_is_down = False
 
     def recall(self, names: Collection[str]) -> Mapping[str, bool]:
-        """Read from the file which of these outputs were mailed. Call this once, before the first mail.
+        """Read the mail status of the named outputs from the file FILE_NAME. Call this once, before the first mail.
 
-        Returns a mapping from the name of an output to True if its mail was sent or given up, and to False if its mail
-        must be tried again. Outputs that the file does not list are left out.
+        Returns the status by name. True: the mail was sent or given up. False: the mail must be tried again.
+        Outputs that the file does not list are left out.
         """
         with suppress(FileNotFoundError):
             lines = self._path.read_text(encoding="ascii", errors="replace").splitlines()

@@ -41,7 +41,7 @@ RECENT_S: Final = 600.0
 SEND_S_MAX: Final = 30.0
 #: A copy that fails is tried again after a pause. The pause grows with the time since the first try, up to this limit.
 RETRY_S_MAX: Final = 3_600.0
-#: Each time a copy is sent, at most this many nodes are asked to keep it, one after another.
+#: If a node does not accept a copy, the next node is asked. One try asks at most this many nodes.
 TRIED_MAX: Final = 2
 
 

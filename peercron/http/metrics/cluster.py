@@ -22,14 +22,14 @@ from peercron.core.queries.queue_item_runs import queue_index
 from peercron.http.metrics.families import MS_PER_S, by_one_label, counter, counters, gauge, gauges, histogram
 
 #: Only this many queues have samples of their own: those that were created first. The items of all other queues are
-#: summed into one sample with the label values OTHER.
+#: summed into one sample, whose namespace and queue name are those in OTHER.
 QUEUES_SHOWN_MAX: Final = 100
 OTHER: Final = ("", "other")
 #: A queue that was not used since the node started has no index, so counting its in-flight items means scanning it.
 #: Only queues with at most this many items are scanned. Larger ones have no in-flight sample until they are used.
 ITEMS_COUNTED_MAX: Final = 1_000
-#: After the first run of a job, the job has samples for both outcomes. Prometheus then sees the first failure as an
-#: increase from 0 to 1. It would ignore a counter that starts at 1.
+#: Once a run of a job has ended, the job has counters for these outcomes, even if they are 0. Prometheus sees no
+#: increase in a counter that first appears with the value 1, so it would otherwise miss the job's first failure.
 ALWAYS_SHOWN: Final = {"succeeded": 0, "failed": 0}
 
 
@@ -180,7 +180,7 @@ def _oldest_age_s(state: ClusterState, queue: Queue, now_ms: int) -> float:
 
 def _locks(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:
     yield gauge(
-        "peercron_locks_held", "Locks that are held, or were lost and are not free yet.", len(state.lock_grants)
+        "peercron_locks_held", "Locks that are held. A lost lock counts until it is free again.", len(state.lock_grants)
     )
     yield gauge("peercron_lock_waiters", "Requests and runs that wait for a lock.", state.lock_waiting)
     lost = statistics.events["lock", "lost"]
@@ -197,7 +197,7 @@ def _locks(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:
     expired = statistics.events["client", "lost"]
     yield counter("peercron_client_sessions_lost", "Client sessions that expired without being closed.", expired)
     yield gauge(
-        "peercron_access_tokens", "Access tokens. 0: anyone who can reach a node can use it.", len(state.tokens)
+        "peercron_access_tokens", "Access tokens. If there are none, the API is open to anyone.", len(state.tokens)
     )
     yield gauge("peercron_keys", "Keys in the shared state.", state.key_count)
     yield counters(

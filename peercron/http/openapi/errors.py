@@ -12,8 +12,8 @@ from peercron.http.openapi.field_types import Count, JsonObject
 from peercron.http.openapi.operation import Operation, content_of
 from peercron.http.request_parameters import Route
 
-#: Maps an HTTP status to further error codes, which STATUS does not list for that status. The code `http` is the
-#: fallback for errors that aiohttp raises.
+#: HTTP status -> its error codes in addition to those in STATUS. The code `http` is the fallback for errors that
+#: aiohttp raises.
 _MORE: Final[dict[int, tuple[str, ...]]] = {
     400: ("bad_request", "http"),
     401: ("stale_token",),

@@ -45,6 +45,6 @@ class HealthList(JsonObject):
 
 OPERATIONS: Final = {
     "GET /v1/health": Operation("listHealth", {200: HealthList}, extra_errors=frozenset({404})),
-    # Generated clients group their methods by tag, so this route keeps the tag that it has in release 0.2.0.
+    # /v1/slices is listed here to keep its OpenAPI tag from release 0.2.0: generated clients group methods by tag.
     **slice_mode.OPERATIONS,
 }

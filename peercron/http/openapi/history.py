@@ -1,4 +1,4 @@
-"""The history: runs that have ended, and slots that got no run, as far as the nodes still keep them."""
+"""The history of ended runs and of slots that got no run. The nodes delete old entries."""
 
 from __future__ import annotations
 
@@ -106,7 +106,8 @@ class ReportTrouble(JsonObject):
     what: kind of trouble: "failed" or "missed" slots, a run "waiting" for a node, a run that has been "running"
         for a long time, a "lost" node, or a node that was "away" and is back; other values are kinds of open problems
     name: the job, queue, node or cluster
-    at: the slot that the trouble is about, or when the run started, the node went away or the problem opened
+    at: for "failed", "missed" and "waiting": the time of the slot; for "running": the start of the run; for all other
+        kinds: when the trouble began
     count: how often it happened: for example, how many slots of the job failed
     command: a command that helps; empty: there is none
     run: id of a run or slot that had the trouble; empty if no run or slot is involved

@@ -97,7 +97,7 @@ _JOB: Final[Mapping[str, Schema]] = {
     "pool": _described("the pool that limits how many attempts run at the same time"),
     "lock": _described("lock that each attempt holds; a run waits for it", _KEY),
     "queue": _described(
-        "run the job once for each item of this queue; in mode queue, the job's own slots are the items", _KEY
+        "run the job once for each item of this queue; in mode queue, each slot of the job adds an item to it", _KEY
     ),
     "where": _described(
         "run only on nodes for which this expression is true", {"type": "string", "maxLength": limits.WHERE_LENGTH_MAX}
@@ -187,9 +187,9 @@ def _bare(branch: Schema) -> Schema:
 
 
 def _always_with_status(schema: Schema) -> None:
-    """Mark the expected `status` of an HTTP call as required, because the API always includes it in its responses.
+    """Mark the key `expect.status` of an HTTP job as required, because the API always includes it when it shows a job.
 
-    A job definition that a client sends may still leave it out. The job's HTTP call then accepts any 2xx status.
+    A client may still leave the key out when it defines a job. The job then accepts any 2xx status.
     """
     schema["required"] = ["status"]
 
