@@ -181,8 +181,8 @@ class Unreachable(PeercronError):
 class Compacted(PeercronError):
     """Some changes after your index are no longer stored: list the keys, then watch from the index in the response.
 
-    `index` is the current index of the cluster. The line above is the default message. Pass another `message` if the
-    client watches something other than keys, such as events.
+    `index` is the current index of the cluster. The default message is about keys, so pass another `message` if the
+    client watches something else, such as events.
     """
 
     code = "compacted"

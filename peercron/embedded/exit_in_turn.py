@@ -16,8 +16,8 @@ from peercron.embedded import gunicorn_processes
 from peercron.embedded.address_claims import FileLock, Places
 from peercron.errors import PeercronError
 
-#: Maximum time that an exiting process waits until enough voters run in other processes. It must be shorter than the
-#: shutdown timeout of servers such as Gunicorn, which then kill the process.
+#: Maximum time that an exiting process waits until enough voters run in other processes. Servers such as Gunicorn kill
+#: a process that exceeds their shutdown timeout, so this wait must be shorter than that timeout.
 WAIT_S: Final = 20.0
 POLL_S: Final = 0.2
 #: States of members that take part in the consensus.
@@ -25,13 +25,13 @@ HEALTHY: Final = ("leader", "follower")
 
 
 async def wait_for_others(client: Client, places: Places, own: Collection[str]) -> FileLock | None:
-    """Wait until this process may end its voters. Give up after WAIT_S.
+    """Wait until this process may stop the voters that it runs. Give up after WAIT_S.
 
-    The processes of a host take turns: only the one that has the lock `Places.lock_exit` may end its voters. It first
-    waits until the healthy voters in other processes are a majority. That may be impossible, for example if this
-    process runs two of three voters. The process then waits only for voters that are still joining the cluster.
+    The processes of a host take turns, so this process first waits for the lock `Places.lock_exit`. Then it waits until
+    the healthy voters in other processes are a majority. If the cluster has too few other voters for a majority, this
+    process waits only for voters that are still joining.
 
-    Returns at once if this process runs no voter. It also stops waiting if no other process of this host has claimed an
+    The wait ends at once if this process runs no voter. It also ends if no other process of this host has claimed an
     address, unless Gunicorn is starting new workers.
 
     Args:

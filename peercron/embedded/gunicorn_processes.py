@@ -13,7 +13,9 @@ def is_master() -> bool:
 
     A worker is ready when it has set its own SIGUSR1 handler. It does so after it has changed to the user in Gunicorn's
     settings, and before it imports the application. Until then, it has the handler that it inherited from the master.
-    The master has no handler while it imports the application, and sets one later.
+
+    With `--preload`, the master imports the application before it sets its handler. So a process without a handler is
+    the master, too.
     """
     if "gunicorn.arbiter" not in sys.modules:
         return False

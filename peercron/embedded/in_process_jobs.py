@@ -28,8 +28,8 @@ from peercron.jobs.context import RunContext
 from peercron.jobs.job_class import Job, describe_error, perform
 from peercron.jobs.tracebacks import format_traceback
 
-#: How long a cancelled job may go on in this application after its worker process has ended. If the job takes longer,
-#: new runs of its class fail in this application until the cancelled job has ended.
+#: How long a cancelled job may keep running after the worker process that asked for it has ended. If the job takes
+#: longer, new runs of its class fail in this application until the cancelled job has ended.
 CANCEL_S: Final = 1.0
 #: Output is sent in messages of at most this many characters. A message must fit into LINE_BYTES_MAX even if JSON needs
 #: 12 bytes for each character.

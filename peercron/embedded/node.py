@@ -242,7 +242,7 @@ class Node:
         set_application_addresses([own, *(url for url in self.urls if url != own)])
 
     async def _find_places(self) -> Places:
-        """Wait until an address in `peers` belongs to this host. Return the addresses at which it can run nodes."""
+        """Wait until an address in `peers` belongs to this host. Return the addresses for this host's nodes."""
         from peercron.embedded.address_claims import Places
 
         was_logged = False
@@ -261,7 +261,7 @@ class Node:
             voting,
             elsewhere=(self._expect or len(self.peers)) - len(voting),
             grows=self._grows,
-            keeps_address=not self._expect,  # with `expect`, a replica may come back with its data at another address
+            keeps_address=not self._expect,  # with `expect`, a replica may keep its data but get a new address
         )
 
     def _own_addresses(self) -> list[str]:

@@ -1,7 +1,7 @@
 """Decides whether a process that asks for a node gets one.
 
 Only processes that serve requests or run for long need a node. Tests, management commands and the parent process of an
-auto-reloader run the same code of the application, and get a handle without a node.
+auto-reloader also ask for one, because they run the same application code. They get an object that runs no node.
 """
 
 from __future__ import annotations

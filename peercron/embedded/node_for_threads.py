@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 class NodeInThread:
     """The handle of this process's node, which `start_in_thread` returns.
 
-    The handle also works in a forked process. There it has a new client, and the node stays with the parent.
+    After a fork, the handle also works in the child, with a new client. The parent's node keeps running in the parent.
     """
 
     def __init__(self, create: Callable[[], Node]) -> None:
@@ -160,13 +160,13 @@ class _NodeThread:
             await self._stopping.wait()
 
 
-#: All handles of this process. They are kept here, because a program may drop its reference.
+#: Every started `NodeInThread` of this process. The list keeps them alive even if the program drops its references.
 _handles: list[NodeInThread] = []
 #: Registers a function that is called when the program ends. The function that was registered last is called first.
 #: `atexit.register` is only a fallback: its functions run too late, when asyncio can no longer start threads.
 #:
-#: Importing `concurrent.futures.thread` registers an exit function that forbids new threads. That function must run
-#: after ours, so it must be registered first. That is why this module imports `concurrent.futures.thread`.
+#: The exit function of `concurrent.futures.thread` forbids new threads, so it must run after the node has stopped. This
+#: module therefore imports `concurrent.futures.thread` at the top: the import registers that function before ours.
 call_at_exit: Callable[[Callable[[], None]], object] = getattr(threading, "_register_atexit", atexit.register)
 
 

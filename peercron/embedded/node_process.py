@@ -17,8 +17,8 @@ from peercron.execution.application_calls import VARIABLE as APPLICATION
 OWN_VARIABLES: Final = frozenset(
     f"PEERCRON_{name}" for name in ("PEERS", "EXPECT", "JOIN", "SELF", "NAME", "HTTP", "ROLE", "DATA_DIR")
 )
-#: This variable names the socket through which the application reports its state to systemd. A node does not inherit
-#: the variable: when the node stops, systemd would think that the application is stopping, and end it.
+#: This variable names the socket through which the application reports its state to systemd. A node must not inherit
+#: the variable. Otherwise the node would report its own shutdown, and systemd would end the whole application.
 NOTIFY_VARIABLE: Final = "NOTIFY_SOCKET"
 #: Initial and maximum delay before a node that has exited is restarted. The delay doubles with each restart.
 RESTART_S, RESTART_S_MAX = 1.0, 30.0
@@ -40,9 +40,9 @@ async def keep_running(
     Args:
         address: address of the node, for the log.
         arguments: returns the options of `peercron node`, for each start.
-        may_prepare: returns when the new process may start and import its modules. The previous node at this address
-            may still run then.
-        may_start: returns when the previous node has ended. The new process then becomes the node.
+        may_prepare: waits until a new process may be created. That process imports its modules even if the previous
+            node at this address is still running.
+        may_start: waits until the previous node has ended. The new process then becomes the node.
         application: path of the socket for in-process jobs, or "" if there is none.
     """
     pause_s, loop = RESTART_S, asyncio.get_running_loop()

@@ -16,9 +16,8 @@ from peercron.embedded.address_claims import FileLock, Places
 #: Pause between two checks of the addresses.
 CHECK_S: Final = 0.5
 #: How many consecutive checks must find an address unclaimed before this process starts a node there.
-#: CHECKS_WITHOUT_MAJORITY is just long enough for processes that start together to claim their addresses.
-#: CHECKS applies while a majority of the voters runs. It gives the next process of a rolling restart time to claim the
-#: address.
+#: While a majority of the voters runs, CHECKS gives the next process of a rolling restart time to claim the address.
+#: Without a majority, the wait is just long enough for processes that start together to claim their addresses.
 CHECKS_WITHOUT_MAJORITY, CHECKS = 2, 8
 
 #: Runs the node of an address until it is cancelled.

@@ -2,11 +2,10 @@
 
     node ── socket ── guardian ── one shepherd for each attempt ── the command and all processes that it starts
 
-The node decides what runs. The *guardian* is a small process in a session of its own. The guardian gives each attempt
+The node decides what runs. The *guardian* is a small process in its own Unix session. The guardian gives each attempt
 to a *shepherd*, and ends the attempt at its timeout, when the node's lease ends, or when the node dies. The shepherd
 starts the command, writes its output to a file of limited size, and reaps all processes of the attempt. A shepherd may
-serve several attempts, one after another, because forking a Python process takes longer than the rest of a short
-attempt.
+serve several attempts, one after another, because forking a new shepherd takes longer than running a short attempt.
 
 If one of these processes hangs or dies, the others still end the attempts:
 

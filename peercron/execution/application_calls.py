@@ -20,8 +20,9 @@ from peercron.execution.guardian_protocol import encode
 
 #: The environment variable through which an application passes the path of its socket to its node.
 VARIABLE: Final = "PEERCRON_APPLICATION"
-#: How long this worker waits for TERM if the application has ended without an answer. The node ends with its
-#: application, so TERM should come soon, and another node then gets the run. Without TERM, the attempt fails.
+#: How long this worker waits for TERM if the application has ended without an answer. The node stops when its
+#: application ends, so this worker should get TERM soon. If it does, another node gets the run. Otherwise the
+#: attempt fails.
 NODE_ENDS_S: Final = 10.0
 #: If a cancelled job has not ended after this time, the line NOT_CANCELLED is added to its output.
 CANCEL_S: Final = 1.0

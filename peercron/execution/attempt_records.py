@@ -1,8 +1,10 @@
 """Records in the folder attempts/: which processes belong to an attempt.
 
-A record is written before the command runs. If the shepherd of an attempt is killed, the attempt's processes may live
-on. With the records, the node finds and kills them before it starts a new guardian. Records are not synced to disk,
-because a power failure that loses a record also ends the processes.
+An attempt's processes may live on if the processes that supervise them (shepherd and guardian) are killed. The node
+uses the records to find and kill such leftovers before it starts a new guardian.
+
+A record is written before the command runs. It is not synced to disk, because a power failure that loses the record
+also ends the processes.
 """
 
 from __future__ import annotations

@@ -10,9 +10,9 @@ from peercron.core.limits import (
     RESULT_BYTES_MAX,
 )
 
-#: The leader gives a node at most `runs_max` attempts. The node has room for this many more: attempts that it starts
-#: itself in mode slice, and attempts that have outlived their session. The node reports any further attempt as lost,
-#: so that another node can run it.
+#: How many attempts a node may run in addition to the `runs_max` that the leader gives it. This reserve is for attempts
+#: that the node starts itself in mode slice, and for attempts that have outlived their session. The node reports any
+#: further attempt as lost, so that another node can run it.
 RUNNING_MAX = NODE_RUNS_MAX
 #: Maximum number of attempts that run on a node at a time, whatever its `runs_max` is.
 RUNNING_MAX_MAX = NODE_RUNS_MAX_MAX

@@ -1,8 +1,10 @@
 """Lets the kernel kill a command when its shepherd dies, even if the guardian hangs.
 
-PR_SET_PDEATHSIG does that, too, but a process can only set it for itself. So the shepherd would have to run Python code
-in a forked child, which is much slower than posix_spawn. Here the kernel sends the signal because a pipe closes: only
-the shepherd has the write end, which closes when the shepherd dies (F_SETOWN and F_SETSIG in fcntl(2)).
+Only the shepherd holds the write end of a pipe. When the shepherd dies, that end closes, and the kernel sends the
+signal to the command (F_SETOWN and F_SETSIG in fcntl(2)).
+
+PR_SET_PDEATHSIG would have the same effect, but a process can only set it for itself. So the shepherd would have to run
+Python code in a forked child, which is much slower than posix_spawn.
 """
 
 from __future__ import annotations

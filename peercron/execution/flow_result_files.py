@@ -31,7 +31,10 @@ PARENT: Final = "/tmp"  # noqa: S108 - the folders in it have random names, and 
 
 
 def remove_left_files(outputs: str) -> None:
-    """Remove the files of attempts whose shepherd was killed. `outputs`: the folder of this node's output files."""
+    """Remove the result files that this node's attempts left behind because their shepherd was killed.
+
+    `outputs` is the folder of this node's output files. Its path identifies the node.
+    """
     prefix = _prefix(outputs)
     with os.scandir(PARENT) as entries:
         left = [entry.path for entry in entries if entry.name.startswith(prefix)]
@@ -40,7 +43,7 @@ def remove_left_files(outputs: str) -> None:
 
 
 def _prefix(outputs: str) -> str:
-    """Return the name prefix of this node's folders. It sets them apart from those of other nodes in PARENT."""
+    """Return the name prefix of this node's folders. Nodes on one host share PARENT, so each has its own prefix."""
     return f"peercron-result-{blake2b(os.fsencode(outputs), digest_size=6).hexdigest()}-"
 
 
@@ -58,7 +61,7 @@ class StepResult:
                 self._write("results.json", launch["results"])
                 self._write("result", "")
                 if launch["user"]:
-                    # These errors can be ignored: the command's start then fails for the same reason, and reports it.
+                    # Ignore these errors here. Starting the command will fail with the same error, which is reported.
                     with suppress(KeyError, PermissionError):
                         _give(self._folder, launch["user"])
             except OSError:

@@ -4,7 +4,7 @@ A node that was stopped (SIGSTOP) cannot end its calls in time, and a request th
 each HTTP request has headers with the run id and the fencing token. These headers let the server recognize a repeated
 or late request.
 
-The clock for deadlines keeps running while the host is suspended, because time also passes for the rest of the cluster.
+The deadlines of calls use a clock that keeps running while the host is suspended, because the other nodes do not pause.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ class HttpAttempts:
         #: When the node's lease ends, on the clock of `lease.now`.
         self._stop_at = -math.inf
         self._timer: asyncio.TimerHandle | None = None
-        #: When the timer checks the deadlines, on the clock of `lease.now`. Infinite: no timer runs.
+        #: Time of the timer's next check of the deadlines, on the clock of `lease.now`. Infinite: no timer runs.
         self._check_at = math.inf
 
     def launch(self, spec: AttemptSpec, task: HttpTask | TcpTask) -> None:
@@ -137,7 +137,7 @@ class HttpAttempts:
             self._timer = asyncio.get_running_loop().call_later(self._check_at - now, self._end_late_calls)
 
     def _end_of(self, call: _Call) -> float:
-        """Return when the call must end if the lease is not extended, on the clock of `lease.now`."""
+        """Return the call's deadline on the clock of `lease.now`, assuming that the lease is not extended."""
         return call.ends_at if call.spec.outlives_session else min(call.ends_at, self._stop_at)
 
     def end_all(self, reason: str) -> None:

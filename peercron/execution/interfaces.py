@@ -90,8 +90,8 @@ class AttemptResult:
     When the result is reported, all processes of the attempt are dead, except those that the job keeps in the
     background.
 
-    `outcome` is SUCCEEDED, FAILED, TIMED_OUT, CANCELLED, LOST, or REFUSED (this node does not have the job class, or
-    the application that must run the job).
+    `outcome` is SUCCEEDED, FAILED, TIMED_OUT, CANCELLED, LOST or REFUSED. REFUSED means that this node lacks either the
+    job class or the application that must run the job.
 
     `exit_code` is None for an HTTP call, for example, or if a signal killed the command (`reason` names the signal).
     `started_ms` is None if no start was reported.
@@ -124,8 +124,9 @@ class ImportedModule:
     module: str
     #: The module's jobs, in the same structure as a parsed jobs.toml. None: the import failed.
     document: dict[str, Any] | None = None
-    #: Why the import failed, on one line, and the traceback, if there is one.
+    #: One line that says why the import failed.
     problem: str = ""
+    #: The traceback of the failed import. Empty: there is none.
     traceback: str = ""
 
 

@@ -16,7 +16,8 @@ from peercron.execution.lease import Deadlines, attempt_deadlines, from_monotoni
 from peercron.execution.termination import KillBackoff
 
 SUCCEEDED, FAILED, TIMED_OUT, CANCELLED, LOST = "succeeded", "failed", "timed_out", "cancelled", "lost"
-#: Outcome if this node lacks the job class, or the application that must run the job. Another node may have it.
+#: This node cannot run the job, but another node may be able to. Either the job class is missing here, or the job
+#: needs an application that is missing here.
 REFUSED = "refused"
 
 
@@ -56,7 +57,8 @@ class Attempt:
         self.started_ms: int | None = None
         #: True: the process was a waiting worker when the guardian assigned this attempt to it.
         self.used_waiting_worker = False
-        #: When the last process died and the guardian began to wait for the shepherd's report; inf until then.
+        #: The time at which the guardian found all processes dead and began to wait for the shepherd's report.
+        #: Infinite: the wait has not begun.
         self.unreported_since = math.inf
 
     def assign(self, launch: Launch, now: float) -> None:
@@ -71,7 +73,7 @@ class Attempt:
     def must_restart(self, report: dict[str, Any]) -> bool:
         """Return whether the attempt must be started again in a new process.
 
-        That is the case if it was given to a waiting worker, which died for no known reason before the job began.
+        That is the case if a waiting worker got the attempt, and then died for no known reason before the job began.
         """
         explained = report["failure"] or report["why"] or self.forced_end
         return self.used_waiting_worker and self.started_ms is None and not explained

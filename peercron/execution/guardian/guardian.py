@@ -213,7 +213,8 @@ class Guardian:
                 data = attempt.channel.recv(REPORT_BYTES_MAX)
             except BlockingIOError:
                 return
-            except ConnectionResetError:  # the shepherd exited without reading our last message; its report comes next
+            except ConnectionResetError:
+                # The shepherd exited without reading our last message. Its report is still in the socket, so read on.
                 continue
             except OSError:
                 data = b""
@@ -372,7 +373,7 @@ class Guardian:
             attempt.channel.send(json.dumps({"kill_at": attempt.kill_at}).encode())
 
     def _end_all(self, reason: str, *, keep: bool, grace_s: float = math.inf) -> None:
-        """End all attempts. If `keep` is true, spare waiting workers and the attempts that may outlive the lease."""
+        """End all attempts. If `keep` is true, do not end waiting workers or attempts that may outlive the lease."""
         if not keep:
             self._shepherds.end_idle(math.inf)
             self._attempts |= self._waiting_workers

@@ -12,7 +12,11 @@ from peercron.execution.termination import KillBackoff
 
 
 class Orphans:
-    """The attempts whose shepherd died without a report. They count as ended only when all orphans are dead."""
+    """Kills orphans: processes that outlived their shepherd.
+
+    If a shepherd dies without a report, its attempt stays in `attempts` until all orphans are dead. Only then does the
+    attempt count as ended.
+    """
 
     def __init__(self) -> None:
         self.attempts: list[Attempt] = []

@@ -1,8 +1,8 @@
 """Finds attempts that have more processes than `processes_max` allows, such as fork bombs.
 
-Without a cgroup the kernel does not count the processes of one tree: RLIMIT_NPROC counts all processes of a user, and
-does not limit root. So the guardian counts them itself. An attempt that forks quickly may exceed its limit until the
-next count.
+The guardian counts the processes of each attempt itself, because the kernel cannot do so without a cgroup. RLIMIT_NPROC
+does not help: it counts all processes of a user, and does not limit root. An attempt that forks quickly may exceed its
+limit until the next count.
 
 Reading the whole process table is expensive. So the guardian first reads the host's total number of tasks (processes
 and threads), which the kernel keeps anyway. The guardian reads the table only if this total exceeds the limit of some
@@ -33,7 +33,7 @@ class ProcessLimit:
         self._counted_at = -math.inf
         #: Number of processes and threads on the host at the last count.
         self._tasks_then = 0
-        #: How many more processes any one attempt could have started at the last count without exceeding its limit.
+        #: The smallest headroom of any attempt at the last count: its limit minus its number of processes.
         self._room = 0
 
     def exceeded(self, attempts: Iterable[Attempt], now: float) -> list[tuple[Attempt, int]]:

@@ -93,7 +93,8 @@ class Shepherds:
         if launch["worker"] or not self._idle:
             return None
         while self._idle:
-            pid, idle = self._idle.popitem()  # the newest idle shepherd, so that the others reach their idle timeout
+            # Take the shepherd that became idle last. Surplus shepherds then stay idle until they time out.
+            pid, idle = self._idle.popitem()
             try:
                 send_attempt(idle.shepherd.channel, {"launch": launch})
             except ConnectionError:  # the shepherd was killed
