@@ -162,7 +162,7 @@ class OutcomeUnknown(ProposalError):
 
 
 class Refused(ProposalError):
-    """The request was refused. `code` names the reason. `index` is the command's log index, or 0 if it has none."""
+    """The request was refused. `code` names the reason. `index` is the command's index, or 0 if it has none."""
 
     def __init__(self, code: str, detail: str = "", index: int = 0) -> None:
         self.code: str = code

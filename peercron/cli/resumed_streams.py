@@ -21,7 +21,7 @@ Row = dict[str, Any]
 def watch_keys(connection: Connection, namespace: str, prefix: str, after: int | None) -> Iterator[Row]:
     """Yield every change to the keys with this prefix, indefinitely.
 
-    Starts after the log index `after`, or now if `after` is None. Raises the same errors as `follow`.
+    Starts after the state index `after`, or now if `after` is None. Raises the same errors as `follow`.
     """
     path, params = f"/v1/state/{quote(namespace, safe='')}/", {"watch": "1", "prefix": prefix}
     start = {} if after is None else {"from": str(after)}

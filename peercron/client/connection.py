@@ -74,7 +74,7 @@ class AsyncConnection:
         self._closed = False
         #: Index in `addresses` of the node that is asked first.
         self._first = 0
-        #: Highest log index that any node has reported so far.
+        #: Highest state index that any node has reported so far.
         self._index = 1
         #: Highest feature level that any node has reported so far, or 0 before the first report.
         self._level = 0
@@ -157,8 +157,8 @@ class AsyncConnection:
     async def _find_live_node(self, failover: Failover) -> None:
         """Before the first write: find a node that answers, so that the write does not go to a node that hangs.
 
-        The answer also has the current log index. A retried write needs it for the header Idempotency-Since. If no node
-        answers, the write itself reports the error.
+        The answer also has the current state index. A retried write needs it for the header Idempotency-Since. If no
+        node answers, the write itself reports the error.
         """
         loop = asyncio.get_running_loop()
         for place, address in enumerate(order := self._in_order()):

@@ -52,7 +52,7 @@ _encode = msgspec.msgpack.Encoder().encode
 
 #: Opens a WebSocket to the node at an address.
 OpenSocket = Callable[[str], Awaitable[aiohttp.ClientWebSocketResponse]]
-#: Called with the log index and the feature level that a node reports.
+#: Called with the state index and the feature level that a node reports.
 OnProgress = Callable[[int, int], None]
 
 

@@ -26,7 +26,7 @@ def key_header(method: str, path: str) -> dict[str, str]:
 
 
 def retry_header(headers: Mapping[str, str]) -> dict[str, str]:
-    """Return the Idempotency-Since header that a retry needs. Its value is a log index from before the first attempt.
+    """Return the Idempotency-Since header that a retry needs. Its value is a state index from before the first attempt.
 
     Args:
         headers: headers of a response that a node sent before the first attempt. Names are in lower case.

@@ -68,7 +68,7 @@ class Session(RenewedLease):
         response = await self._connection.request("POST", f"/v1/clients/{self.id}:renew", {})
         answer, index = response.json, int(response.headers["peercron-index"])
         held = frozenset(answer["leases"])
-        # A token is the log index at which its lease was granted. If the node has not applied the log that far, the
+        # A token is the state index at which its lease was granted. If the node has not applied the log that far, the
         # lease is missing from its answer, but not lost.
         for token in [token for token in self._granted if token <= index and token not in held]:
             lease = self._granted.pop(token)

@@ -39,9 +39,9 @@ Resource = tuple[str, str, str]
 class ClusterState:
     """Tables of frozen rows. Only `apply` changes them.
 
-    `index` grows with each applied command. It is not the index of the log, because one log entry can have several
-    commands. An attempt, lock grant or delivery uses the index of its command as its fencing token, so each token is
-    unique.
+    `index`, the state index, grows with each applied command. It is not the index of the Raft log, because one log
+    entry can have several commands. An attempt, lock grant or delivery uses the index of its command as its fencing
+    token, so each token is unique.
 
     Dicts keep insertion order, which is the same on all members. Nested dicts are never empty: they are removed
     together with their last row. The largest tables are copy-on-write (`Table`), so that taking a snapshot does not

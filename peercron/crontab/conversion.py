@@ -215,7 +215,7 @@ def _notes_on_value(setting: Setting) -> list[str]:
     if setting.bare:
         notes.append(f'Debian\'s cron refuses a setting without a value; write {setting.name}=""')
     if found := _REFERENCE.search(setting.value):
-        advice = "; write out all folders" if setting.name == "PATH" else ""
+        advice = "; write the full list of folders" if setting.name == "PATH" else ""
         notes.append(f"cron does not replace {found[0]} in a setting, so the commands see it as written{advice}")
     if " #" in setting.value:
         notes.append("the text after # is part of the value, as under cron; put comments on lines of their own")

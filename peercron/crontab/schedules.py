@@ -85,7 +85,9 @@ def read_schedule(written: str) -> Schedule:
 
 def _shorthand(written: str) -> Schedule:
     if written == "@reboot":
-        return Schedule(problem="@reboot: a cluster has no start of its own; use a systemd unit on that machine")
+        return Schedule(
+            problem="@reboot: a cluster does not boot, only its machines do; use a systemd unit on that machine"
+        )
     if written not in NICKNAMES:
         return Schedule(problem=f"{written} is unknown to cron; use one of {SHORTHANDS}", refused=True)
     return Schedule(written)

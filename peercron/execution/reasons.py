@@ -24,7 +24,7 @@ def not_started(reason: str) -> str:
 
 
 def ended_background(names: list[str]) -> str:
-    return f'{_processes(names)} still ran when the command exited, and had to end (background = "keep" prevents this)'
+    return f'the node ended {_processes(names)} that outlived the command (background = "keep" prevents this)'
 
 
 def kept_background(names: list[str]) -> str:

@@ -13,7 +13,7 @@ from peercron.wire.untyped_msgpack import pack, unpack
 
 @dataclass(frozen=True, slots=True)
 class PlanRecord:
-    """The plan of a job as of log index `index`. `plan` is None if the node no longer starts the job's slots."""
+    """The plan of a job as of state index `index`. `plan` is None if the node no longer starts the job's slots."""
 
     uid: str
     index: int

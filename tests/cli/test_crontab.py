@@ -119,7 +119,7 @@ def test_an_import_stops_at_a_line_that_cannot_be_converted(tmp_path: Path) -> N
     path.write_text("@reboot warm\n@daily rotate\n")
     result = call("import", "--tz", "UTC", str(path))
     assert (result.exit_code, result.stdout) == (1, "")
-    assert f"{path}:1: not imported: @reboot: a cluster has no start of its own" in result.stderr
+    assert f"{path}:1: not imported: @reboot: a cluster does not boot, only its machines do" in result.stderr
     assert "correct the file, or add --skip" in result.stderr
 
 

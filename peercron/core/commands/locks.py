@@ -98,7 +98,7 @@ class ForsakeLock:
     namespace: str
     name: str
     waiter: int
-    #: Log index of the AcquireLock command to cancel. If the client has repeated its AcquireLock since then, the waiter
+    #: Index of the AcquireLock command to cancel. If the client has repeated its AcquireLock since then, the waiter
     #: belongs to the newer command, and this ForsakeLock changes nothing.
     served: int
     #: Whether to release the lock if the waiter was granted it meanwhile.

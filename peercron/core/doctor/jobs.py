@@ -96,7 +96,8 @@ def of_full_nodes(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
     for shortage in shortages(waiting):
         waited_ms = now_ms - shortage.since_ms
         wait = "run waits" if shortage.runs == 1 else "runs wait"
-        what = f"{shortage.runs} {wait} for a place on a node, the first for {span(waited_ms)}: {shortage.nodes(state)}"
+        what = f"{shortage.runs} {wait} for a node with free capacity, the first for {span(waited_ms)}"
+        what += f": {shortage.nodes(state)}"
         yield (warning if waited_ms >= WAITS_LONG_MS else note)("nodes_full", "cluster", what, ADVICE)
 
 

@@ -38,7 +38,7 @@ KINDS: Final[dict[str, tuple[str, ...]]] = {
 #: When a log reaches EVENTS_KEPT + SLACK events, it drops the oldest SLACK events in one step.
 SLACK: Final = 1_000
 
-#: Position of an event: (log index of the command that caused it, number of the event within that command).
+#: Position of an event: (index of the command that caused it, number of the event within that command).
 Position = tuple[int, int]
 #: `(index, END_OF_COMMAND)` is the position after all events of the command with this index.
 END_OF_COMMAND: Final = 1 << 62
@@ -62,7 +62,7 @@ class Event:
 
 
 class _Events:
-    """A list of the events of all commands after the log index `index`.
+    """A list of the events of all commands after the state index `index`.
 
     Old events are dropped, but at least the newest EVENTS_KEPT events are kept.
     """
@@ -109,7 +109,7 @@ class AuditLog:
         return self._changes.floor
 
     def add(self, index: int, at_ms: int, what: str, name: str, by: str, *, is_data: bool) -> None:
-        """Append the change that a command has made. `index` is the command's log index, and `by` is its sender."""
+        """Append the change that a command has made. `index` is the command's index, and `by` is its sender."""
         event = Event(index, 1, at_ms, AUDIT, what, name, (("by", by),))
         (self._data_changes if is_data else self._changes).append(event)
 
@@ -135,7 +135,7 @@ class EventLog(_Events):
         self.audit: AuditLog = AuditLog(index)
 
     def add(self, index: int, at_ms: int, kind: str, what: str, name: str, facts: dict[str, str | int]) -> None:
-        """Append an event that the command at log index `index` caused. Each command's events are numbered from 1."""
+        """Append an event that the command with the index `index` caused. Each command's events are numbered from 1."""
         newest = self._events[-1] if self._events else None
         n = newest.n + 1 if newest is not None and newest.index == index else 1
         by = (("by", self.actor),) if self.actor else ()

@@ -18,7 +18,7 @@ class Once:
 
     key: str
     request: bytes
-    #: The newest log index that the client had seen before it first sent the request. 0: not given.
+    #: The newest state index that the client had seen before it first sent the request. 0: not given.
     since: int = 0
 
 

@@ -39,5 +39,5 @@ class KeyOrder:
     """The sorted names of a namespace's keys. Some of these keys may not exist any more."""
 
     names: list[str] = field(default_factory=list)
-    #: `names` includes the keys that were created up to this log index.
+    #: `names` includes the keys that were created up to this state index.
     through: int = -1

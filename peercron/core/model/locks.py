@@ -63,7 +63,7 @@ class Grant:
 
     claim: Claim
     granted_ms: int
-    #: Log index of the latest AcquireLock command for this claim (a client may send several). A ForsakeLock that names
+    #: Index of the latest AcquireLock command for this claim (a client may send several). A ForsakeLock that names
     #: an earlier index does not release the grant. Unused for grants from a job's `lock` setting.
     served: int
     #: Id of the waiter that got the grant. 0: the claim did not have to wait.

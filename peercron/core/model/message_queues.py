@@ -74,7 +74,7 @@ class Item:
 class Delivery:
     """Items that one receiver is processing.
 
-    The token of a delivery is the log index of the command that created it. `ClusterState.deliveries` is keyed by this
+    The token of a delivery is the index of the command that created it. `ClusterState.deliveries` is keyed by this
     token. A delivery to a client has a lease whose id is the token, and ends when this lease ends. A delivery to a run
     has no lease.
     """

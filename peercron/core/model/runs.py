@@ -47,7 +47,7 @@ class Attempt:
     n: int
     member: str
     session: int
-    #: The fencing token: the log index of the command that granted the attempt. So each later attempt of any job has a
+    #: The fencing token: the index of the command that granted the attempt. So each later attempt of any job has a
     #: larger token. If a node started the attempt without the leader (mode slice), the token is the slot in
     #: milliseconds.
     token: int
@@ -87,7 +87,7 @@ class Run:
     """The work for one slot, request or event. A shard is a run too."""
 
     #: A scheduled run has the id "job-uid/slot_ms", so a slot that is planned twice still runs only once. Other ids
-    #: contain "m" (manual request) or "e" (event) and the log index at which the run was created, such as
+    #: contain "m" (manual request) or "e" (event) and the state index at which the run was created, such as
     #: "job-uid/m17".
     id: str
     job_uid: str

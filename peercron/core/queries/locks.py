@@ -12,7 +12,7 @@ from peercron.core.model.locks import Claim, Lock, LockKind, Waiter, has_room
 from peercron.core.model.runs import Run
 from peercron.core.reasons import coded
 
-#: The id of a grant, a waiter or a lease is the log index of the command that created it. If one command creates two
+#: The id of a grant, a waiter or a lease is the index of the command that created it. If one command creates two
 #: such objects, for example a grant and the lease of a key, they share an id. Release 0.2.0 confused them. From this
 #: feature level on, members tell them apart. In older levels, members repeat the bug on purpose, so that all members
 #: have the same state.
@@ -92,7 +92,7 @@ def waiter_id_of(state: ClusterState, job: Job, run: Run) -> int:
 def can_queue(state: ClusterState, job: Job) -> bool:
     """Return whether the command that is being applied can add a waiter to the queue of the job's lock.
 
-    The id of a waiter or a grant is the log index of the command that creates it. So one command can add only one
+    The id of a waiter or a grant is the index of the command that creates it. So one command can add only one
     waiter or one grant to each lock. If a run cannot join the queue now, a later PlaceRun adds the run.
     """
     key = job.definition.lock

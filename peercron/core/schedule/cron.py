@@ -184,7 +184,9 @@ def _spelled_out(word: str) -> str:
     expression = NICKNAMES.get(word.lower())
     if expression is None:
         if word.lower() == "@reboot":
-            raise ExpressionError(f"expression: {word!r}: a cluster has no start of its own; use a systemd unit")
+            raise ExpressionError(
+                f"expression: {word!r}: a cluster does not boot, only its machines do; use a systemd unit"
+            )
         raise ExpressionError(f"expression: {word!r} is not accepted; write one of {' '.join(NICKNAMES)}")
     return expression
 

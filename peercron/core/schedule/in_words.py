@@ -118,7 +118,7 @@ def cron_in_words(expression: str, pick: Pick | None = None) -> str:
     """
     values, texts = read_values(expression, pick or _first)
     if pick is None and picks_by_uid(expression):
-        return "at its own time: H is a number that depends on the job"
+        return "at a time that depends on the job, because H stands for a hash of the job"
     seconds, minutes, hours, days, months, weekdays = values
     both = texts[3].startswith("*") or texts[5].startswith("*")
     parts = (_times(_numbers(seconds), _numbers(minutes), _numbers(hours)), _days(days, weekdays, both=both))

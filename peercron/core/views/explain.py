@@ -114,7 +114,7 @@ def _full_nodes(state: ClusterState, job: Job, live: list[Run]) -> Iterator[str]
     for shortage in shortages((run, full_members(state, run)) for run in runs):
         wait = "run has waited" if shortage.runs == 1 else "runs have waited"
         since = _local_time(job, shortage.since_ms)
-        yield f"{shortage.runs} {wait} for a place on a node since {since}: {shortage.nodes(state)}; {ADVICE}"
+        yield f"{shortage.runs} {wait} for a node with free capacity since {since}: {shortage.nodes(state)}; {ADVICE}"
 
 
 def _live_flows(state: ClusterState, job: Job) -> Iterator[str]:

@@ -36,7 +36,7 @@ def place_after(uids: Sequence[str], uid: str) -> int:
 
 
 def creation_of(uid: str) -> tuple[int, int]:
-    """Return the log index of the command that created the job, and the job's number within that command.
+    """Return the index of the command that created the job, and the job's number within that command.
 
     The number is -1 if the command was of a kind that creates only one job.
 

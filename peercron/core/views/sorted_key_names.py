@@ -63,5 +63,5 @@ def names_after(state: ClusterState, namespace: str, after: str) -> Iterator[str
 
 
 def _names_since(entries: dict[str, Key], index: int) -> Iterator[str]:
-    """Yield the keys that were created after this log index, newest first."""
+    """Yield the keys that were created after this state index, newest first."""
     return takewhile(lambda name: entries[name].created > index, reversed(entries))

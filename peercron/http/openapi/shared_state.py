@@ -50,7 +50,7 @@ class KeyEntry(JsonObject):
 class KeyList(JsonObject):
     """Keys in order of name.
 
-    index: `changes` is complete up to this log index; send the index as ?index= to get the later changes
+    index: `changes` is complete up to this state index; send the index as ?index= to get the later changes
     next: to get the next page, send this text as `after`; left out on the last page
     """
 

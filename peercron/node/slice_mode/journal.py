@@ -66,7 +66,7 @@ class SliceJournal:
         self._disk = disk
         #: Job uid -> the job as this node last knew it.
         self.plans: dict[str, SlicePlan] = {}
-        #: The highest log index that `set_plan` has recorded with a job, or -1 if no job was ever recorded. It shows
+        #: The highest state index that `set_plan` has recorded with a job, or -1 if no job was ever recorded. It shows
         #: whether the journal is newer than the replicated state.
         self.index = -1
         #: Job uid -> the latest slot that was begun, ended or reported.
@@ -123,7 +123,7 @@ class SliceJournal:
     # Methods that record what happens.
 
     def set_plan(self, uid: str, index: int, plan: SlicePlan | None) -> None:
-        """Record the job's plan as of log index `index`. Pass None if this node no longer starts the job's slots."""
+        """Record the job's plan as of state index `index`. Pass None if this node no longer starts the job's slots."""
         if self.plans.get(uid) != plan:
             self._add(PlanRecord(uid, index, plan))
 

@@ -257,12 +257,14 @@ def test_explain_and_doctor_show_runs_that_wait_for_a_place() -> None:
     waiting = [state.runs[run_id].job_key for run_id in state.unplaced]
     sentence = "node a has 2 of at most 2 attempts; restart these nodes with a larger --runs-max"
     why = explain(state, state.jobs[state.job_uids[waiting[0]]])["why"]
-    assert any(text.startswith("1 run has waited for a place on a node since 1970-01-01 00:16:40 UTC") for text in why)
+    assert any(
+        text.startswith("1 run has waited for a node with free capacity since 1970-01-01 00:16:40 UTC") for text in why
+    )
     assert any(sentence in text for text in why)
     (finding,) = [each for each in of_full_nodes(state, NOW + 61_000) if each is not None]
     assert (finding.severity, finding.what) == (
         Severity.NOTE,
-        "3 runs wait for a place on a node, the first for 1m 1s: node a has 2 of at most 2 attempts",
+        "3 runs wait for a node with free capacity, the first for 1m 1s: node a has 2 of at most 2 attempts",
     )
     assert "--runs-max" in finding.advice
     long_ms = NOW + WAITS_LONG_MS

@@ -40,7 +40,7 @@ from peercron.core.schedule.in_words import cron_in_words, likely_mistake, trigg
         ("0 0 * * 5#2", "at 00:00, on the second Friday of the month"),
         ("0 0 * * 5L", "at 00:00, on the last Friday of the month"),
         ("@weekly", "at 00:00, on Sunday"),
-        ("H H * * *", "at its own time: H is a number that depends on the job"),
+        ("H H * * *", "at a time that depends on the job, because H stands for a hash of the job"),
         ("0 1-6 * * *", "at 01:00, 02:00, 03:00, 04:00, 05:00 and 06:00"),
         ("0 1-7 * * *", "at minute 0 of hour 1 to 7"),
         ("5 30 1-6 * * *", "at second 5 of 01:30, 02:30, 03:30, 04:30, 05:30 and 06:30"),

@@ -92,7 +92,7 @@ REFUSED = (
     ("H(9-5) * * * *", "minute", "'H(9-5)'", "0-59"),
     ("0 0 H(1-31) * *", "day-of-month", "'H(1-31)'", "1-28"),
     ("H/61 * * * *", "minute", "'H/61'", "step of 1-60"),
-    ("@Reboot", "expression", "'@Reboot': a cluster has no start of its own; use a systemd unit"),
+    ("@Reboot", "expression", "'@Reboot': a cluster does not boot, only its machines do; use a systemd unit"),
     ("@every 5m", "expression", "'@every 5m' is not accepted; write one of", "@hourly"),
     ("0 " * 600, "expression", "1200 characters", "1024"),
     ("9" * 900 + " * * * *", "minute", "0-59"),

@@ -393,7 +393,7 @@ def test_processes_that_a_command_leaves_behind_are_ended(start: Start) -> None:
     attempt.exit(9.0, signal.SIGKILL, pid=8)
     attempt.exit(9.0, signal.SIGKILL, pid=9)
     found = attempt.run()
-    assert found["left_behind"].startswith("2 processes (sleep, nginx) still ran when the command exited, and had")
+    assert found["left_behind"].startswith("the node ended 2 processes (sleep, nginx) that outlived the command")
     assert found | {"left_behind": ""} == report(idle=False, cpu_ms=4_500)
     assert attempt.log_of("kernel")[:2] == [(5.1, signal.SIGTERM), (8.1, signal.SIGKILL)]
 

@@ -36,7 +36,7 @@ async def test_the_reason_names_the_processes_that_were_ended(node: Harness) -> 
     result = await node.run("sleep 60 & sleep 61 & echo done")
     assert (result.outcome, result.exit_code, result.output_tail) == (AttemptState.SUCCEEDED, 0, "done\n")
     cure = 'background = "keep" prevents this'
-    assert result.reason == f"2 processes (sleep) still ran when the command exited, and had to end ({cure})"
+    assert result.reason == f"the node ended 2 processes (sleep) that outlived the command ({cure})"
 
 
 async def test_a_process_that_exits_with_its_command_is_not_left_behind(node: Harness) -> None:

@@ -36,7 +36,7 @@ _ENDED_BY_SUCCESS = (ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.NO_SUCC
 #: withdrawn, unless one was sent already.
 BRIEF_MS = 60_000
 #: Kinds of problems to which BRIEF_MS applies: MISSED, and all kinds that are not about a job.
-_CAN_BE_BRIEF = frozenset({ProblemKind.MISSED, *ProblemKind}) - (OF_JOBS - {ProblemKind.MISSED})
+_CAN_BE_BRIEF = frozenset(ProblemKind) - (OF_JOBS - {ProblemKind.MISSED})
 
 
 def problem_id(kind: ProblemKind, subject: str) -> str:
