@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.http_credentials import attempt_of_credential, is_run_credential, parse_run_credential, run_credential
+from peercron.api_credentials import attempt_of_credential, is_run_credential, parse_run_credential, run_credential
 
 MINE = (b"secret", "peercron", "7f/1700000000000", 42)
 

@@ -129,7 +129,7 @@ class SurvivingMember:
         folder = self._data_dir.path / "log"
         if not any(folder.glob("wal-*.log")):
             self.close()
-            raise DataDirError(f"{folder} holds no log, so this member cannot become a cluster")
+            raise DataDirError(f"{folder} holds no log, so a new cluster cannot be started from this node")
         return FolderDisk(folder)
 
     def _open(self, store: SnapshotStore) -> Replica:

@@ -9,13 +9,13 @@ from peercron.execution.host_processes import descendants
 
 
 def is_master() -> bool:
-    """Return whether this process is Gunicorn's master, or a worker that is not ready yet.
+    """Return True in Gunicorn's master, and also in a worker that is not ready yet.
 
     A worker is ready when it has set its own SIGUSR1 handler. It does so after it has changed to the user in Gunicorn's
     settings, and before it imports the application. Until then, it has the handler that it inherited from the master.
 
-    With `--preload`, the master imports the application before it sets its handler. So a process without a handler is
-    the master, too.
+    With `--preload`, the master imports the application before it sets its handler. So a process without a handler
+    also counts as the master.
     """
     if "gunicorn.arbiter" not in sys.modules:
         return False

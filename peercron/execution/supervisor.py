@@ -206,9 +206,9 @@ class Supervisor:
             self.on_ready(*key)
 
     def _end_held(self, outcome: AttemptState, reason: str, keys: list[tuple[str, int]]) -> None:
-        """End the attempts in `keys` that still wait for their release.
+        """End the attempts in `keys` that still wait for their release, and report them as not started.
 
-        An attempt that runs a command is only removed from `ready` here, because the guardian ends its process.
+        An attempt that runs a command is not reported here: the caller must tell the guardian to end its process.
         """
         for key in keys:
             spec = self._ready.pop(key, None)

@@ -131,8 +131,8 @@ def _delete_oldest(connection: sqlite3.Connection, job: int, excess: int) -> int
 def _delete_jobs_without_runs(connection: sqlite3.Connection) -> None:
     """Delete the jobs that have no runs left, except those that queries still need.
 
-    To report deleted runs as missing, queries read `dropped_ms`, the instant up to which runs were deleted. Each job
-    has such a value, and the table `about` has one for the whole file. A job stays if its value is the later one.
+    `dropped_ms` is the instant up to which runs were deleted. Queries read it to report these runs as missing. So a job
+    is kept if its `dropped_ms` is later than the `dropped_ms` of the whole file, which is in the table `about`.
     """
     connection.execute(
         "DELETE FROM jobs WHERE NOT EXISTS (SELECT 1 FROM runs WHERE runs.job = jobs.id)"

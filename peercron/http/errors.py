@@ -109,9 +109,9 @@ def response_to(error: PeercronError, request: web.Request) -> web.Response:
 
 
 def _similar_job(request: web.Request) -> str:
-    """Return "; did you mean …?" if the path has the name of a job's Python function instead of the job's own name.
+    """Return a hint to append to the error message, or "" if no job has a name like the one in the URL.
 
-    Otherwise return "". For example, the function `send_mail` defines the job `send-mail`.
+    The URL may say `send_mail`, like the Python function, although the job is called `send-mail`.
     """
     name, jobs = request.match_info.get("name", ""), node_of(request).state.job_uids
     if not request.path.startswith("/v1/jobs/"):

@@ -225,7 +225,7 @@ def _read_defaults(defaults: object, problems: _Problems) -> dict[str, object]:
 
 
 def _mode_that_allows(defaults: Mapping[str, object]) -> dict[str, object]:
-    """Return the extra keys (`mode` or `queue`) that a sample job needs to be valid with these defaults."""
+    """The defaults are checked by applying them to a dummy job. Return the `mode` or `queue` that this job needs."""
     if defaults.get("mode") == Mode.QUEUE.value:
         return {"queue": "x"}
     modes = [mode for key, mode in _DEFAULTS_OF_MODE.items() if key in defaults]

@@ -26,7 +26,7 @@ from peercron.units import counted
 
 #: The lowest feature level in which a proposal contains the name of its caller.
 AUDIT_LEVEL: Final = SINCE[Proposal, "by"]
-#: A node is not ready while it has more committed entries than this to apply.
+#: A node is not ready while more than this many committed entries wait to be applied.
 BEHIND_MAX: Final = 1_000
 
 

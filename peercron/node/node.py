@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, Final
 
 from peercron.address import split_address
+from peercron.api_credentials import run_credential
 from peercron.config.settings import Settings
 from peercron.consensus.driver import Driver
 from peercron.consensus.proposer import Proposer
@@ -22,7 +23,6 @@ from peercron.core.model.tokens import KnownTokens
 from peercron.data_dir import RETIRED
 from peercron.errors import DataDirError, ProposalError, TooOld
 from peercron.execution.interfaces import AttemptResult
-from peercron.http_credentials import run_credential
 from peercron.node import leader_requests, module_import_problems
 from peercron.node.change_waiters import StateWaiters
 from peercron.node.client_leases import Leases

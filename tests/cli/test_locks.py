@@ -15,11 +15,11 @@ from typing import Any
 
 import pytest
 
+from peercron.api_credentials import run_credential
 from peercron.cli import lock_watchdog, run_under_lock
 from peercron.cli.locks import _owner
 from peercron.client import Connection
 from peercron.core.commands import ExpireLease, ReleaseLock
-from peercron.http_credentials import run_credential
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING
 

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
+from peercron.api_credentials import digest_of, is_token
 from peercron.client import Answer, Connection
 from peercron.clock import SystemClock
 from peercron.core.model.tokens import Scope
 from peercron.errors import OutcomeUnknown
-from peercron.http_credentials import digest_of, is_token
 from tests.cli.conftest import Shell
 from tests.http.conftest import NOW_MS
 

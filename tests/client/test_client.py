@@ -11,6 +11,7 @@ import pytest
 
 import peercron.client
 from peercron import errors
+from peercron.api_credentials import digest_of, fresh_token, run_credential
 from peercron.client import Change, Client, Entry
 from peercron.client.blocking_connection import Answer
 from peercron.client.request_encoding import Request
@@ -19,7 +20,6 @@ from peercron.core.commands import CreateToken, PutKey
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.tokens import Scope
 from peercron.errors import Compacted, ConfigError, NoLeader, OutcomeUnknown, Refused, Unreachable
-from peercron.http_credentials import digest_of, fresh_token, run_credential
 from tests.client.refused_addresses import REFUSING, REFUSING_TOO
 from tests.core.builders import done
 from tests.http.conftest import Site, StartSite

@@ -10,6 +10,7 @@ import aiohttp
 import msgspec
 import pytest
 
+from peercron.api_credentials import digest_of, fresh_token
 from peercron.client import Client
 from peercron.client import frame_connections as client_frames
 from peercron.client.blocking_connection import Answer
@@ -23,7 +24,6 @@ from peercron.errors import Busy, ConfigError, LeaseLost, OutcomeUnknown, Refuse
 from peercron.http import app, disconnects, lock_waiters
 from peercron.http.app import ROUTES
 from peercron.http.routes import websocket_requests as server_frames
-from peercron.http_credentials import digest_of, fresh_token
 from peercron.requests_over_websocket import PATH, RequestFrame, Requests
 from tests.client.frame_connections import frames_to, requests_of
 from tests.http.conftest import Site, StartSite

@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
+from peercron.api_credentials import ROOT_MS, digest_of, fresh_token, root_credential, run_credential
 from peercron.core.commands import CreateToken, PutKey, RevokeToken
 from peercron.core.model.tokens import KnownTokens, Scope, Token, allowed
 from peercron.errors import NoLeader
 from peercron.http.app import ROUTES
 from peercron.http.openapi.document import key_of
-from peercron.http_credentials import ROOT_MS, digest_of, fresh_token, root_credential, run_credential
 from tests.http.conftest import NOW_MS, Answer, Site, StartSite
 from tests.http.openapi_check import DOCUMENT
 

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
+from peercron.api_credentials import digest_of, fresh_token, run_credential
 from peercron.core.commands import CreateToken
 from peercron.core.model.tokens import Scope
 from peercron.errors import ConfigError, LeaseLost, NoLeader, OutcomeUnknown, Refused
-from peercron.http_credentials import digest_of, fresh_token, run_credential
 from peercron.jobs import cluster_client
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from tests.http.conftest import Site

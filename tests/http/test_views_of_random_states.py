@@ -10,13 +10,13 @@ from urllib.parse import quote
 
 import pytest
 
+from peercron.api_credentials import digest_of, fresh_token
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import CreateToken, PutItem
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.packed_flows import flows_of
 from peercron.core.queries.runs import recent_runs
-from peercron.http_credentials import digest_of, fresh_token
 from tests.core.random_commands import some_command
 from tests.http.conftest import NOW_MS, Site
 

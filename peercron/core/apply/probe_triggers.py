@@ -1,6 +1,7 @@
 """Triggers that probe a file or an endpoint.
 
-A trigger waits for one result, passing or failing. It starts its job each time that the probe changes to this result.
+A trigger starts its job either whenever the probe begins to pass, or whenever it begins to fail. `ProbeTrigger.well`
+says which.
 """
 
 from __future__ import annotations

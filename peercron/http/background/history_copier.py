@@ -16,6 +16,7 @@ import aiohttp
 import msgspec
 from aiohttp import web
 
+from peercron.api_credentials import root_credential
 from peercron.clock import Clock
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.members import Member
@@ -26,7 +27,6 @@ from peercron.history.queries import gaps
 from peercron.http.background.periodic_loop import repeating
 from peercron.http.interfaces import CERTIFICATES, CLOCK, NODE, NodePort
 from peercron.http.outgoing_session import PEERS, url_of
-from peercron.http_credentials import root_credential
 from peercron.tls.certificates import NodeCertificates
 
 log = logging.getLogger(__name__)

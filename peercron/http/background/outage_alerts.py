@@ -17,6 +17,7 @@ from aiohttp import web
 
 from peercron.alerts.message import Message, title_of
 from peercron.alerts.senders import NotSent, Outbox, send
+from peercron.api_credentials import root_credential
 from peercron.clock import Clock
 from peercron.core.model.alerts import Notice, NoticeKind, Problem, ProblemKind
 from peercron.core.schedule.quiet_hours import is_quiet
@@ -24,7 +25,6 @@ from peercron.http.background.alert_sender import outbox_of
 from peercron.http.background.periodic_loop import repeating
 from peercron.http.interfaces import CERTIFICATES, CLOCK, NODE, NodePort
 from peercron.http.outgoing_session import url_of
-from peercron.http_credentials import root_credential
 from peercron.tls.certificates import NodeCertificates
 
 log = logging.getLogger(__name__)

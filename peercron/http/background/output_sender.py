@@ -19,6 +19,7 @@ from urllib.parse import quote
 import aiohttp
 from aiohttp import web
 
+from peercron.api_credentials import root_credential
 from peercron.clock import Clock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
@@ -29,7 +30,6 @@ from peercron.http.background.output_mailer import OutputMailer
 from peercron.http.background.periodic_loop import repeating
 from peercron.http.interfaces import CERTIFICATES, CLOCK, NODE, NodePort
 from peercron.http.outgoing_session import PEERS, url_of
-from peercron.http_credentials import root_credential
 from peercron.tls.certificates import NodeCertificates
 
 log = logging.getLogger(__name__)

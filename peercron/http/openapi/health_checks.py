@@ -38,7 +38,7 @@ class Health(JsonObject):
 
 
 class HealthList(JsonObject):
-    """The health checks of jobs on the nodes that may run them."""
+    """Results of health checks: one for each check of a job and each node that may run the job."""
 
     health: list[Health]
 

@@ -6,11 +6,11 @@ from typing import Annotated, Final
 
 from msgspec import UNSET, Meta, UnsetType
 
+from peercron.api_credentials import TOKEN_PATTERN
 from peercron.core.model.tokens import DIGEST_BYTES, Scope
 from peercron.http.openapi.field_types import DURATION, NAME, Instant, JsonObject
 from peercron.http.openapi.operation import Operation
 from peercron.http.openapi.parameters import flag
-from peercron.http_credentials import TOKEN_PATTERN
 
 _Scopes = Annotated[list[Scope], Meta(min_length=1)]
 _Digest = Annotated[str, Meta(pattern=f"^[0-9a-f]{{{2 * DIGEST_BYTES}}}$")]

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from peercron.api_credentials import digest_of, fresh_token, is_token
 from peercron.core.commands import CreateToken, RevokeToken
 from peercron.core.limits import TOKEN_MS_MAX
 from peercron.core.model.tokens import DIGEST_BYTES, Scope, Token
@@ -17,7 +18,6 @@ from peercron.http.commit import commit
 from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_flag
 from peercron.http.response import json_response
-from peercron.http_credentials import digest_of, fresh_token, is_token
 from peercron.units import parse_duration_ms
 
 FIRST_TOKEN: Final = (

@@ -10,6 +10,7 @@ from urllib.parse import quote
 import aiohttp
 import pytest
 
+from peercron.api_credentials import run_credential
 from peercron.core.commands import AttemptFinished
 from peercron.core.limits import CHECKPOINT_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
@@ -17,7 +18,6 @@ from peercron.errors import Refused
 from peercron.execution.output import text_tail
 from peercron.http.outgoing_session import PEERS
 from peercron.http.routes import run_logs
-from peercron.http_credentials import run_credential
 from tests.client.refused_addresses import REFUSING
 from tests.core.builders import run_row
 from tests.http.conftest import NOW_MS, Answer, Site, StartSite

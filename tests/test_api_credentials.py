@@ -6,7 +6,7 @@ import hashlib
 
 import pytest
 
-from peercron.http_credentials import ROOT_MS, digest_of, fresh_token, is_root_credential, is_token, root_credential
+from peercron.api_credentials import ROOT_MS, digest_of, fresh_token, is_root_credential, is_token, root_credential
 
 NOW = 1_800_000_000_000
 
