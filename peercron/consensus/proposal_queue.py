@@ -20,6 +20,11 @@ ENTRIES_PER_STEP: Final = 8
 #: Maximum number of commands in one entry. Nothing else runs while an entry is applied, so a large one would delay
 #: heartbeats.
 ENTRY_COMMANDS_MAX: Final = 32
+#: The leader has a backlog if more than this many committed entries wait to be applied.
+BACKLOG_ENTRIES: Final = 2
+#: A leader with a backlog keeps new proposals in the queue for at most this many steps, so that one flush of the
+#: journal serves more of them (group commit). It could not apply them before the backlog anyway.
+HOLD_STEPS_MAX: Final = 3
 #: Version of the format of an entry with proposals. The entry is (BATCH_FORMAT, wall clock in ms, payloads).
 BATCH_FORMAT: Final = 1
 
@@ -31,6 +36,8 @@ class ProposalQueue:
         self._kernel, self._outbox, self._clocks, self._transfer = kernel, outbox, clocks, transfer
         #: The proposals, each as (member that proposed it, sequence number, payload).
         self._queue: deque[tuple[str, int, bytes]] = deque()
+        #: Number of steps in a row that have appended nothing because of a backlog.
+        self._held_steps = 0
 
     @property
     def ready(self) -> bool:
@@ -67,6 +74,10 @@ class ProposalQueue:
             return
         if self._transfer.active:
             return
+        if self._should_hold():
+            self._held_steps += 1
+            return
+        self._held_steps = 0
         last = self._kernel.journal.last[0]
         for index in range(last + 1, last + 1 + ENTRIES_PER_STEP):
             if not self._queue:
@@ -78,6 +89,12 @@ class ProposalQueue:
                 # Followers sent some of these commands. A follower answers its client only when it has applied the
                 # command. So the leader must announce the commit of this entry without delay.
                 self._kernel.await_entry(index)
+
+    def _should_hold(self) -> bool:
+        """Return whether the queued proposals should wait for more; see HOLD_STEPS_MAX."""
+        has_backlog = self._kernel.commit - self._kernel.applied > BACKLOG_ENTRIES
+        has_room = 0 < len(self._queue) < ENTRIES_PER_STEP * ENTRY_COMMANDS_MAX
+        return has_backlog and has_room and self._held_steps < HOLD_STEPS_MAX
 
     def _enqueue(self, peer: str, items: Iterable[tuple[int, bytes]]) -> None:
         refused = []

@@ -12,6 +12,8 @@ from tests.consensus.replica_harness import ReplicaHarness
 BATCH_BYTES_MAX = 256 << 10
 ENTRIES_PER_STEP = 8
 ENTRY_COMMANDS_MAX = 32
+BACKLOG_ENTRIES = 2
+HOLD_STEPS_MAX = 3
 
 
 def leader() -> ReplicaHarness:
@@ -49,6 +51,46 @@ def test_a_step_appends_a_limited_number_of_entries_and_asks_for_another_step() 
     harness.replica.propose([(seq, b"x") for seq in range((ENTRIES_PER_STEP + 1) * ENTRY_COMMANDS_MAX)])
     assert (harness.turn().more, batches(harness)) == (True, [ENTRY_COMMANDS_MAX] * ENTRIES_PER_STEP)
     assert (harness.turn().more, len(batches(harness))) == (False, ENTRIES_PER_STEP + 1)
+
+
+def leader_with_unapplied(entries: int) -> ReplicaHarness:
+    """Return a leader with so many committed entries to apply. It applies one of them in each step."""
+    harness = leader()
+    harness.acknowledge("b", harness.replica.journal.last[0])
+    for _ in range(entries + 1):
+        harness.replica.propose([(seq, b"x") for seq in range(ENTRY_COMMANDS_MAX)])
+        harness.turn()
+    harness.acknowledge("b", harness.replica.journal.last[0])
+    assert harness.replica.kernel.commit - harness.replica.kernel.applied == entries
+    return harness
+
+
+def test_a_leader_with_a_backlog_appends_the_proposals_of_several_steps_together() -> None:
+    harness = leader_with_unapplied(20)
+    before = len(batches(harness))
+    for seq in range(2 * (HOLD_STEPS_MAX + 1)):
+        harness.replica.propose([(seq, b"x")])
+        assert harness.turn().more
+    assert batches(harness)[before:] == [HOLD_STEPS_MAX + 1] * 2
+
+
+@pytest.mark.parametrize(
+    ("unapplied", "proposals", "appended"),
+    [
+        (BACKLOG_ENTRIES, 1, 1),
+        (BACKLOG_ENTRIES + 1, 1, 0),
+        (20, ENTRIES_PER_STEP * ENTRY_COMMANDS_MAX - 1, 0),
+        (20, ENTRIES_PER_STEP * ENTRY_COMMANDS_MAX, ENTRIES_PER_STEP),
+    ],
+)
+def test_proposals_wait_only_behind_a_backlog_and_until_they_fill_a_step(
+    unapplied: int, proposals: int, appended: int
+) -> None:
+    harness = leader_with_unapplied(unapplied)
+    before = len(batches(harness))
+    harness.replica.propose([(seq, b"x") for seq in range(proposals)])
+    harness.turn()
+    assert len(batches(harness)) - before == appended
 
 
 def test_proposals_wait_for_the_end_of_a_transfer_without_a_busy_loop() -> None:
