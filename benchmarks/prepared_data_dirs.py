@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import gc
+import secrets
 import shutil
+import time
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 
+from peercron.config.settings import load
 from peercron.consensus.configurations import encode
 from peercron.consensus.file_operations import FolderDisk
 from peercron.consensus.journal import Journal
@@ -21,6 +25,9 @@ from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.core.schedule.slots import next_slot
+from peercron.data_dir import DataDir
+from peercron.history.history_file import HistoryFile, Retention
+from peercron.node.injected_dependencies import HISTORY
 from peercron.node.open_data_dir import founders
 from peercron.state_machine import StateMachine
 
@@ -121,3 +128,18 @@ def build(folders: Sequence[Path], jobs: int, ledger: int, now_ms: int, members:
         return write_data_dirs(folders, large_state(jobs, ledger, now_ms, members))
     finally:
         gc.enable()
+
+
+def mark_history_current(folder: Path, address: str, members: Sequence[str], now_ms: int) -> None:
+    """Give a data directory an empty history file that counts as complete up to `now_ms`.
+
+    A node without such a file copies the whole ledger into its history after its start, as it does after an upgrade
+    from release 0.2.0. With a million entries, that keeps it busy for most of a minute.
+    """
+    settings = load({"peers": ",".join(members), "self": address}, {})
+    with closing(DataDir(folder)) as data_dir:
+        identity = data_dir.found(settings.cluster, address, members, lambda: secrets.token_hex(8))
+    retention = Retention(settings.keep_history_ms, settings.history_bytes_max)
+    with closing(HistoryFile(folder / HISTORY, identity.incarnation, retention, time.monotonic)) as history:
+        history.open()
+        history.add([], now_ms)

@@ -31,7 +31,7 @@ from pathlib import Path
 from benchmarks.cluster import Node, Peercron, free_ports, stop_nodes, temporary_folder, wait_until, wait_until_ready
 from benchmarks.http_client import Connection, call_api, encode_request
 from benchmarks.node_stalls import LivenessProber, resident_mb, slow_callbacks
-from benchmarks.prepared_data_dirs import build
+from benchmarks.prepared_data_dirs import build, mark_history_current
 from benchmarks.report import machine_facts, write_json
 from benchmarks.stalls_at_scale_report import Phase, longest_and_busiest, table
 from benchmarks.write_prober import Prober
@@ -255,6 +255,9 @@ def options_of(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--jobs", type=int, default=100_000)
     parser.add_argument("--ledger", type=int, default=1_000_000, help="ledger entries of all jobs (1,000,000)")
+    parser.add_argument(
+        "--after-upgrade", action="store_true", help="the nodes fill their history from the ledger meanwhile"
+    )
     parser.add_argument("--flag", action="append", default=[], metavar="--X=Y", help="extra option for every node")
     parser.add_argument("--json", type=Path, help="write all measurements to this file")
     parser.add_argument("--keep", action="store_true", help="keep data and logs")
@@ -270,7 +273,11 @@ def main(arguments: list[str]) -> int:
         nodes = scale.cluster.nodes
         members = [address_of(node) for node in nodes]
         folders = [folder / node.name for node in nodes]
-        size = build(folders, options.jobs, options.ledger, int(time.time() * 1000), members)
+        now_ms = int(time.time() * 1000)
+        size = build(folders, options.jobs, options.ledger, now_ms, members)
+        if not options.after_upgrade:
+            for data_dir, address in zip(folders, members, strict=True):
+                mark_history_current(data_dir, address, members, now_ms)
         asyncio.run(scale.run())
     print(f"{options.jobs:,} jobs, {options.ledger:,} ledger entries, a snapshot of {size / 1e6:.0f} MB\n")
     print(table(scale.phases))
