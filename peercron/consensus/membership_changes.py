@@ -57,6 +57,7 @@ class MembershipChanges:
         """
         if not self._membership.learners or not self._kernel.noop_applied:
             return
+        self._rounds = {peer: self._rounds[peer] for peer in self._membership.learners if peer in self._rounds}
         last, now_s = self._kernel.journal.last[0], self._kernel.now_s
         for seat in self._membership.acting.seats:
             if seat.role is not Role.LEARNER or seat.becomes is Role.LEARNER:

@@ -351,9 +351,10 @@ class Transport:
         if self._admission is None:
             raise PeerRejected(f"{connection.claim.member} belongs to no cluster")
         self._unproven.pop(connection, None)
-        if len(self._guests) >= GUESTS_MAX:
-            next(iter(self._guests)).close()
         self._guests[connection] = None
+        # A closed connection stays in `_guests` until the next turn of the event loop, so there may be several.
+        for surplus in list(self._guests)[:-GUESTS_MAX]:
+            surplus.close()
 
     def _on_question(self, connection: PeerConnection, request: Any) -> None:
         """Answer a guest's question. The guest must wait for the answer before it asks another one."""

@@ -385,6 +385,18 @@ def test_an_only_voter_tells_its_learner_about_a_commit_after_the_flush() -> Non
     assert [m["commit_index"] for _, m in out.late] == [harness.replica.journal.last[0]]
 
 
+def test_a_leader_forgets_the_progress_of_a_removed_learner() -> None:
+    harness = ReplicaHarness()
+    harness.turn(1.0)
+    alone = harness.replica.configuration.seats
+    for name in ("l1", "l2", "l3"):
+        for seats in (alone, (*alone, Seat(name, name, f"{name}:1", Role.LEARNER, Role.VOTER))):
+            harness.replica.change(seats)
+            while harness.turn().more:
+                pass
+    assert list(harness.replica._changes._rounds) == ["l3"]
+
+
 def test_a_follower_with_a_full_disk_does_not_acknowledge() -> None:
     harness = ReplicaHarness("b", "c")
     harness.disk.full = True

@@ -547,6 +547,14 @@ def scripted(transport: Transport, name: str, *, cluster: str = "c", address: st
     return ScriptedPeer(transport, Credentials(name, cluster, KEY, address=address), **more)
 
 
+async def test_guests_that_arrive_in_one_turn_of_the_event_loop_are_limited_too() -> None:
+    transport, _ = transport_of(ScriptedAdmission())
+    guests = [scripted(transport, f"g{n}", cluster="") for n in range(GUESTS_MAX + 3)]
+    for guest in guests:
+        guest.prove()
+    assert [guest.is_closed for guest in guests] == [True] * 3 + [False] * GUESTS_MAX
+
+
 async def test_only_the_newest_connection_of_a_peer_counts() -> None:
     transport, listener = transport_of()
     first, second = scripted(transport, "b"), scripted(transport, "b")
