@@ -254,7 +254,9 @@ def forget_told(state: ClusterState, channel: str, notice: Notice) -> None:
     """If the unsent `notice` is an OPENED notice, mark the channel as not yet notified of the problem."""
     name = problem_id(notice.problem.kind, notice.problem.subject)
     problem = state.problems.get(name)
-    if problem is not None and notice.kind is NoticeKind.OPENED:
+    if problem is None or problem.since_ms != notice.problem.since_ms:
+        return  # the problem of the notice has ended
+    if notice.kind is NoticeKind.OPENED:
         told = tuple([each for each in problem.told if each != channel])
         state.problems[name] = replace(problem, told=told, told_ms=problem.told_ms if told else 0)
 

@@ -160,6 +160,14 @@ def test_only_the_channel_that_lost_a_notice_will_be_notified_again() -> None:
     assert (problem.told, problem.told_ms) == ((), 0)
 
 
+def test_a_lost_notice_of_an_earlier_problem_leaves_the_open_one_as_it_is() -> None:
+    """The channel has another notice about the open problem, and must also learn of its end."""
+    state = with_notices(NOTICE_AGE_MS_MAX + 1)
+    opened_again = state.problems["disk n1"] = replace(state.problems["disk n1"], since_ms=NOW + 1)
+    assert done(state, RecordDelivery("ops", 1, "timeout")).value == 1
+    assert state.problems["disk n1"] == opened_again
+
+
 def test_a_lost_reminder_leaves_the_problem_as_it_is() -> None:
     state = with_notices(NOTICE_AGE_MS_MAX + 1)
     before = dict(state.problems)
