@@ -45,7 +45,7 @@ async def job_summaries(request: web.Request) -> web.Response:
     state, names = await fresh_state(request), request.query.get("names")
     uids: Iterable[str] = tuple(islice(state.jobs, limit))
     if names is not None:
-        uids = [state.job_uids[name] for name in names.split(",") if name in state.job_uids]
+        uids = [state.job_uids[name] for name in names.split(",") if name in state.job_uids][:limit]
     now_ms = request.app[CLOCK].wall_ms()
     rows = encoded(summary_of(state, state.jobs[uid], now_ms) for uid in uids if uid in state.jobs)
     index = state.index

@@ -23,6 +23,7 @@ async def test_a_summary_says_when_a_job_runs_and_how_its_last_slots_ended(site:
     assert (found["last_duration_ms"], found["task"]) == (0, "true")
     everything = (await site.get("/v1/overview/jobs")).json
     assert len((await site.get("/v1/overview/jobs?limit=1")).json["jobs"]) == 1
+    assert len((await site.get("/v1/overview/jobs?limit=1&names=default/backup,default/backup")).json["jobs"]) == 1
     assert ([job["key"] for job in everything["jobs"]], everything["total"]) == (["default/backup", "default/other"], 2)
 
 
