@@ -163,7 +163,7 @@ TEXTS: Final[dict[str, str]] = {
     # Parameters of a run.
     "params_too_many": "params: {0} given, at most {1} are allowed",
     "params_too_large": "params: {0} bytes in total, at most {1} are allowed",
-    "param_name_invalid": "params: {0} is not a valid name; use letters, digits and '_', and do not begin with a digit",
+    "param_name_invalid": "params: {0} is not a valid name; use up to 128 letters, digits and '_', and do not begin with a digit",
     "param_twice": "params.{0}: another parameter would set the same environment variable, {1}",
     "param_with_nul": "params.{0}: must not contain a NUL character",
     "param_with_line_break": "params.{0}: must have only printable characters, because an HTTP task sends it as a header",
