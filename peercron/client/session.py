@@ -58,7 +58,7 @@ class Session(RenewedLease):
         super().__init__(f"client session {self.id}", grant, self._keep_alive, on_lost=on_lost)
 
     def add_lease(self, token: int, lease: Lease) -> None:
-        """Track a lease of this session. The lease is lost if the answer to a session renewal lacks its `token`."""
+        """Track a lease of this session. It is lost if a node that knows of its grant no longer lists `token`."""
         self._granted[token] = lease
 
     def remove_lease(self, token: int) -> None:

@@ -41,7 +41,7 @@ class ProposalQueue:
 
     @property
     def ready(self) -> bool:
-        """True: there are proposals that the next step can append."""
+        """True: proposals need another step. That step appends them, or holds them back; see HOLD_STEPS_MAX."""
         return bool(self._queue) and not self._transfer.active
 
     def propose(self, items: Iterable[tuple[int, bytes]]) -> None:

@@ -317,8 +317,8 @@ def _change_each(names: tuple[str, ...], action: str, result: str, body: Row | N
 def failback(name: str) -> None:
     """Move a standby job back to its first healthy node.
 
-    The nodes are ordered as in the job's `nodes` list. The job moves with its next run, without waiting for
-    `failback_after`.
+    The nodes are ordered as in the job's `nodes` list, if it has one. The job moves with its next run, without waiting
+    for `failback_after`.
     """
     options = options_of()
     row = options.post(job_path(name, ":failback"))

@@ -101,7 +101,7 @@ class ExtendDelivery:
 class TakeItem:
     """Start a run for the next item of a job's queue.
 
-    In mode queue, each run has its own item in the queue. If the next item belongs to a run, that run
+    In mode queue, each run has its own item in the queue. If a run of this job waits for the next item, that run
     continues, and no new run starts.
 
     The planner proposes this when one of the job's nodes has capacity for another item.

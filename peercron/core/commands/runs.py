@@ -19,7 +19,7 @@ class RunJob:
     #: Parameters, each as (name, value).
     params: tuple[tuple[str, str], ...] = ()
     #: Id of an ended run to repeat. For a slot that got no run, use the run id from its ledger entry.
-    #: The new run gets the same slot. If `params` is empty, it also gets the old parameters that are still stored.
+    #: The new run gets the same slot. If `params` is empty, it also gets the old parameters, if the run is still kept.
     #: Empty: repeat nothing.
     again: str = ""
     #: True: this run does not trigger the downstream jobs. False: it triggers them as usual, so repeating a step of a

@@ -89,7 +89,7 @@ class Waiter:
     def is_run(self) -> bool:
         """Return whether the waiter is a run that waits for its job's lock.
 
-        Such a run gets the lock only when it is assigned to a node.
+        Such a run gets the lock from the same command that assigns it to a node.
         """
         return bool(self.claim.run_id) and not self.claim.attempt
 
