@@ -71,7 +71,8 @@ async def _run_once(arguments: Sequence[str], may_start: Callable[[], Awaitable[
         *(sys.executable, "-m", "peercron", "node", *arguments),
         stdin=asyncio.subprocess.PIPE,
         env=environ,
-        process_group=0,  # Ctrl-C must reach only the application, which then lets its node shut down
+        # Ctrl-C must reach only the application, which then lets its node shut down. uvloop has no `process_group`.
+        start_new_session=True,
     )
     assert process.stdin is not None
     try:

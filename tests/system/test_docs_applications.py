@@ -93,11 +93,12 @@ def test_the_django_project_runs_its_jobs_and_tests(tmp_path: Path) -> None:
     assert "To: ann@shop.example" in mail.read_text()
 
 
-def test_the_fastapi_application_runs_its_jobs_and_tests(tmp_path: Path) -> None:
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_the_fastapi_application_runs_its_jobs_and_tests(tmp_path: Path, loop: str) -> None:
     shop = Application(tmp_path, "docs/fastapi.md")
     shop.write_files()
     assert "2 passed" in shop.run("pytest", "-q", "-p", "no:cacheprovider")
-    with shop.server("uvicorn", "--port", str(shop.port)):
+    with shop.server("uvicorn", "--port", str(shop.port), "--loop", loop):
         wait_for(lambda: shop.jobs() == {"refresh-prices", "send-receipt"}, "the jobs", START_S)
         assert shop.request("/orders/7", "POST") == 200
         wait_for(lambda: shop.cluster.jobs.runs("send-receipt"), "the run", START_S)
