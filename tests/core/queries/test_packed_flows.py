@@ -15,6 +15,7 @@ from peercron.core.queries.packed_flows import (
     flow_of_slot,
     flows_of,
     pack_flow,
+    places_of_flows,
     start_of_flow,
     start_of_run,
     unpack_flow,
@@ -47,6 +48,15 @@ def test_a_flow_is_found_only_by_its_whole_id() -> None:
 def test_the_flows_of_a_job_are_listed_from_the_newest_on() -> None:
     assert [known.flow.id for known in flows_of(stored(), "1")] == ["1/6", "1/55", "1/5"]
     assert list(flows_of(stored(), "2")) == []
+
+
+def test_flows_are_ordered_by_their_creation_and_then_by_the_number_in_their_id() -> None:
+    state = stored()
+    older = replace(FLOW, id="1/99", created_ms=NOW - 1)
+    state.ended_flows["1"] += (pack_flow(older, STEPS),)
+    places = [(place.flow_id, place.created_ms) for place in places_of_flows(state, "1")]
+    assert places == [("1/55", NOW), ("1/6", NOW), ("1/5", NOW), ("1/99", NOW - 1)]
+    assert places_of_flows(state, "2") == []
 
 
 def test_a_flow_starts_with_the_first_attempt_of_its_first_run() -> None:
