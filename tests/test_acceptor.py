@@ -11,6 +11,7 @@ import trustme
 
 from peercron import acceptor
 from peercron.acceptor import Acceptor
+from tests.reserved_ports import free_port
 
 HOST = "127.0.0.1"
 
@@ -20,12 +21,6 @@ class Greeter(asyncio.Protocol):
         assert isinstance(transport, asyncio.Transport)
         transport.write(b"hello")
         transport.close()
-
-
-def free_port() -> int:
-    with socket.create_server((HOST, 0)) as listener:
-        port: int = listener.getsockname()[1]
-        return port
 
 
 async def test_silent_connections_end_and_others_get_through(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -34,8 +34,8 @@ from peercron.core.model.policies import Mode, Notify
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
 from tests.core.builders import NOW, cluster, done, finished, only_run, place, put
-from tests.http.conftest import free_port
 from tests.polling import until
+from tests.reserved_ports import free_port
 
 
 class Receiver:

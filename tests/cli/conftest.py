@@ -22,7 +22,8 @@ from peercron.core.commands import OpenSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
 from peercron.http.app import serve
-from tests.http.conftest import NOW_MS, FakeNode, free_port
+from tests.http.conftest import NOW_MS, FakeNode
+from tests.reserved_ports import free_port
 
 T = TypeVar("T")
 

@@ -20,7 +20,7 @@ from peercron.cli.options import Options
 from peercron.cli.root import COMMANDS, cli
 from peercron.consensus.journal import JournalDamaged
 from tests.client.refused_addresses import REFUSING
-from tests.http.conftest import free_port
+from tests.reserved_ports import free_port
 
 #: In a list of commands, each summary has room for this many columns if the terminal has 80.
 SUMMARY_WIDTH = 62

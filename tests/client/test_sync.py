@@ -30,7 +30,8 @@ from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
 from peercron.errors import ConfigError, LeaseLost, PeercronError, Refused
 from peercron.http.app import serve
-from tests.http.conftest import NOW_MS, FakeNode, free_port
+from tests.http.conftest import NOW_MS, FakeNode
+from tests.reserved_ports import free_port
 
 
 @pytest.fixture

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 from collections.abc import Callable, Mapping
 from typing import Any
 
 from peercron.consensus.messages import ProtocolError
 from peercron.consensus.transport import PeerAdmission, Transport
 from peercron.wire.frames import Claim, Credentials, secret_key
+from tests.reserved_ports import free_port
 
 KEY = secret_key(b"open sesame")
 HOST = "127.0.0.1"
@@ -67,9 +67,7 @@ class Network:
     ) -> Transport:
         for name in (*known, me):
             if name not in self.ports:
-                with socket.socket() as free:
-                    free.bind((HOST, 0))
-                    self.ports[name] = free.getsockname()[1]
+                self.ports[name] = free_port()
         peers = {name: (HOST, self.ports[name]) for name in known if name != me}
         self.listeners[me] = RecordingListener()
         self.transports.append(

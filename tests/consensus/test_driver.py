@@ -6,7 +6,6 @@ import asyncio
 import errno
 import logging
 import random
-import socket
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -29,6 +28,7 @@ from peercron.consensus.transport import Transport
 from peercron.errors import DiskFull, NoLeader, TooOld
 from peercron.wire.frames import Credentials, secret_key
 from tests.consensus.replica_harness import Timing, Values, caught_up_disk, command, voters
+from tests.reserved_ports import free_port
 
 HOST = "127.0.0.1"
 #: Small, so that a few entries are enough for a snapshot.
@@ -97,11 +97,7 @@ class Member:
 class ThreeMembers:
     def __init__(self, folder: Path) -> None:
         self.folder, self.moved = folder, asyncio.Event()
-        self.ports: dict[str, int] = {}
-        for name in "abc":
-            with socket.socket() as free:
-                free.bind((HOST, 0))
-                self.ports[name] = free.getsockname()[1]
+        self.ports = {name: free_port() for name in "abc"}
         self.members = [self.make(name) for name in "abc"]
 
     def make(self, name: str) -> Member:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
@@ -46,14 +45,9 @@ from peercron.wire.snapshot_parts_reader import Staging
 from tests.core.builders import run_row
 from tests.http.fake_history import FakeHistory
 from tests.http.openapi_check import check_exchange
+from tests.reserved_ports import free_port
 
 NOW_MS = 1_800_000_000_000
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port: int = listener.getsockname()[1]
-        return port
 
 
 class FakeNode:

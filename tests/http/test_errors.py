@@ -13,7 +13,8 @@ from peercron.core.commands import Command, CreateToken, Once
 from peercron.core.model.tokens import Scope
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Refused
 from peercron.http.errors import SERVER_LOG
-from tests.http.conftest import Site, StartSite, free_port
+from tests.http.conftest import Site, StartSite
+from tests.reserved_ports import free_port
 
 JOB = {"name": "hello", "every": "1s", "shell": "true"}
 

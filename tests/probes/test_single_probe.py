@@ -18,9 +18,9 @@ from peercron.core.model.health_checks import CommandProbe, EndpointProbe, Probe
 from peercron.probes import command
 from peercron.probes.command import run_command
 from peercron.probes.single_probe import Prober, Result, _pid_file
-from tests.http.conftest import free_port
 from tests.local_server import serving
 from tests.polling import until
+from tests.reserved_ports import free_port
 
 ALIVE_S = 10.0
 

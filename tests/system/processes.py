@@ -13,10 +13,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from tests.reserved_ports import free_ports
 from tests.system.http_client import HttpClient, Json
 from tests.system.netns import Host, Network, namespace_command
 from tests.system.node_launcher import ForkedNode, fork_node
-from tests.system.reserved_ports import free_ports
 
 START_S = 30.0
 STOP_S = 20.0

@@ -22,8 +22,8 @@ import pytest
 from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import SMTP, Envelope, Session
 
+from tests.reserved_ports import free_ports
 from tests.system.processes import PEERCRON, cluster_in, wait_for
-from tests.system.reserved_ports import free_ports
 
 JOBS = 1_000
 ANSWER_S = 2.0

@@ -12,9 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.cluster import free_peers, free_ports
+from benchmarks.cluster import free_peers
 from peercron.client import SyncClient
 from peercron.errors import PeercronError
+from tests.reserved_ports import free_ports
 from tests.style.docs_pages import code_blocks
 from tests.system.processes import wait_for
 

@@ -14,9 +14,9 @@ from typing import Any
 
 import pytest
 
+from tests.reserved_ports import free_ports
 from tests.style.project_tools import ROOT
 from tests.system.processes import Cluster, Endpoint, running, wait_for
-from tests.system.reserved_ports import free_ports
 
 FLAP_S = 2.0
 

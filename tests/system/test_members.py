@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from tests.reserved_ports import free_ports
 from tests.system.acknowledged_writes import Writers
 from tests.system.processes import Cluster, Node, cluster_in, wait_for
-from tests.system.reserved_ports import free_ports
 from tests.system.soak import recorder_command
 
 

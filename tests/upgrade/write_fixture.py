@@ -20,8 +20,8 @@ from typing import Any
 
 from peercron import __version__
 from peercron.core.feature_level import LEVEL
+from tests.reserved_ports import free_ports
 from tests.system.processes import Cluster, Node, entries, running, wait_for
-from tests.system.reserved_ports import free_ports
 from tests.upgrade.release_data import Fixture, Reopened, summary_of
 
 #: A schedule that does not fire while the fixture is written, so that all nodes can reach the same index at the end.

@@ -21,8 +21,9 @@ from peercron.node.membership.non_member_requests import ask_member
 from peercron.node.open_data_dir import identify
 from peercron.tls.certificates import NodeCertificates
 from peercron.wire.frames import Credentials, secret_key
-from tests.node.membership.test_join import SECRET, Member, free_port
+from tests.node.membership.test_join import SECRET, Member
 from tests.polling import until
+from tests.reserved_ports import free_port
 from tests.tls.certificate_authority import Authority
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -21,15 +20,10 @@ from peercron.tls.certificates import NodeCertificates
 from peercron.wire.frames import NONCE_BYTES, Channel, Claim, Credentials, secret_key
 from tests.local_server import serving
 from tests.polling import until
+from tests.reserved_ports import free_port
 from tests.tls.certificate_authority import Authority
 
 SECRET = "a-secret-of-good-length"
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port: int = listener.getsockname()[1]
-        return port
 
 
 class Member:

@@ -13,7 +13,7 @@ from peercron.errors import DiskFull
 from peercron.node import Node
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.rejoin import prepare_rejoin, record_end
-from tests.node.membership.test_join import free_port
+from tests.reserved_ports import free_port
 
 
 def prepared(settings: Settings) -> Settings:
