@@ -35,8 +35,9 @@ if __package__ in (None, ""):  # started by its file name, so Python does not fi
 from rich.console import Console
 from rich.progress import MofNCompleteColumn, Progress, TimeRemainingColumn
 
-from benchmarks.busy_cores import busy_cores
-from benchmarks.cluster import (
+from benchmarks.faults.write_prober import Accepted, Prober
+from benchmarks.support.busy_cores import busy_cores
+from benchmarks.support.cluster import (
     BenchmarkFailed,
     Cluster,
     Node,
@@ -46,10 +47,9 @@ from benchmarks.cluster import (
     temporary_folder,
     wait_until_ready,
 )
-from benchmarks.etcd_cluster import Etcd, etcd_installed
-from benchmarks.report import Series, machine_facts, percentile, plot, table, write_json
-from benchmarks.slot_lag import FrequentJobs
-from benchmarks.write_prober import Accepted, Prober
+from benchmarks.support.etcd_cluster import Etcd, etcd_installed
+from benchmarks.support.report import Series, machine_facts, percentile, plot, table, write_json
+from benchmarks.throughput.slot_lag import FrequentJobs
 
 WARM_UP_S = 0.4
 #: The signal is delayed by a random time up to this, so that it hits all phases of the heartbeat equally.

@@ -24,10 +24,18 @@ from urllib.parse import quote
 if __package__ in (None, ""):  # started by its file name, so Python does not find `benchmarks`
     sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from benchmarks.checkpointing_job import STEP_S
-from benchmarks.cluster import Node, Peercron, start_nodes, stop_nodes, temporary_folder, wait_until, wait_until_ready
-from benchmarks.http_client import call_api
-from benchmarks.report import Series, machine_facts, table, write_json
+from benchmarks.faults.checkpointing_job import STEP_S
+from benchmarks.support.cluster import (
+    Node,
+    Peercron,
+    start_nodes,
+    stop_nodes,
+    temporary_folder,
+    wait_until,
+    wait_until_ready,
+)
+from benchmarks.support.http_client import call_api
+from benchmarks.support.report import Series, machine_facts, table, write_json
 
 ROOT = Path(__file__).resolve().parents[1]
 #: Minimum number of steps before the node is killed.
@@ -90,7 +98,7 @@ async def trial(cluster: Peercron, number: int) -> Trial:
 
 
 async def measure(options: argparse.Namespace, folder: Path) -> list[Trial]:
-    cluster = Peercron(folder, options.nodes, ["--import", "benchmarks.checkpointing_job", *options.flag])
+    cluster = Peercron(folder, options.nodes, ["--import", "benchmarks.faults.checkpointing_job", *options.flag])
     try:
         leader = await start_nodes(cluster)
 

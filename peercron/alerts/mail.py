@@ -14,9 +14,9 @@ from email.policy import SMTP
 from email.utils import formatdate
 from typing import Final, NamedTuple
 
-from peercron.address import split_address
 from peercron.alerts.message import Message
 from peercron.config.settings import Settings
+from peercron.net.address import split_address
 
 #: Time limit for each answer of a mail server, and for the sendmail program.
 SERVER_S: Final = 15.0

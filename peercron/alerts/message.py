@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from peercron.control_characters import printable
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OF_JOBS, OF_NODES, Notice, NoticeKind, Problem, ProblemKind
 from peercron.core.model.runs import Run, RunState
@@ -19,6 +18,7 @@ from peercron.core.queries.runs import find_run
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import zone_named
 from peercron.core.views.json_rows import instant
+from peercron.text.control_characters import printable
 from peercron.units import counted
 
 #: A message describes at most this many notices in detail. Further notices appear only as titles.

@@ -11,7 +11,6 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from peercron.address import beside
 from peercron.apscheduler.function_call import END, PARAM, START
 from peercron.client import SyncClient
 from peercron.client.json_types import JobView
@@ -22,6 +21,7 @@ from peercron.embedded import NodeInThread, gunicorn_processes, start_in_thread
 from peercron.embedded.node import HTTP_OFFSET
 from peercron.embedded.node_for_threads import call_at_exit
 from peercron.errors import PeercronError, Refused
+from peercron.net.address import beside
 from peercron.units import counted
 
 #: Owner of all jobs that schedulers add.

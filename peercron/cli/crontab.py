@@ -137,7 +137,7 @@ def import_(
     """Convert FILE to a jobs.toml and print it, or apply its jobs. Notes on the lines of FILE go to stderr."""
     from peercron.cli.crontab_import import Import
     from peercron.cli.read_crontab import read_crontab
-    from peercron.jobs_toml import to_toml
+    from peercron.jobspec.jobs_toml import to_toml
 
     options, crontab_file = options_of(), read_crontab(file, about)
     report = crontab_file.report

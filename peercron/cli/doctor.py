@@ -137,8 +137,8 @@ def _unreachable(row: Row, finding: Finding) -> Finding:
 
 def _check_peer_port(row: Row) -> list[Finding]:
     """Try to connect to the member's peer port. Returns a finding if that fails."""
-    from peercron.address import split_address
     from peercron.core.doctor.finding import critical, note
+    from peercron.net.address import split_address
 
     host, port = split_address(row["address"])
     try:

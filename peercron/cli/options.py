@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from peercron.default_addresses import HTTP_PORT, default_addresses
-from peercron.text_decoding import TextError, decode_text
+from peercron.client.default_addresses import HTTP_PORT, default_addresses
+from peercron.text.decoding import TextError, decode_text
 
 if TYPE_CHECKING:
     from peercron.client import Connection

@@ -17,7 +17,7 @@ from typing import Any, Final
 import click
 
 from peercron.cli.options import Options
-from peercron.control_characters import printable
+from peercron.text.control_characters import printable
 
 Row = Mapping[str, Any]
 #: The smallest width to which a column is cut, in characters.

@@ -77,7 +77,7 @@ def read_crontab(file: str, about: dict[str, Any]) -> CrontabFile:
 
 
 def _read_text(file: str) -> str:
-    from peercron.text_decoding import TextError, decode_text
+    from peercron.text.decoding import TextError, decode_text
 
     name = "standard input" if file == STDIN else file
     try:

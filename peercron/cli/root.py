@@ -43,7 +43,9 @@ COMMANDS = {
     "snapshot": LazyCommand("peercron.cli.snapshots:snapshot", "Save the whole cluster to a file, or restore it."),
     "pause": LazyCommand("peercron.cli.cluster_pause:pause", "Pause the schedules of all jobs."),
     "resume": LazyCommand("peercron.cli.cluster_pause:resume", "End `peercron pause`."),
-    "calendar": LazyCommand("peercron.cli.calendars:calendar", "Manage the days on which jobs run or do not run."),
+    "calendar": LazyCommand(
+        "peercron.cli.calendars.commands:calendar", "Manage the days on which jobs run or do not run."
+    ),
     "pool": LazyCommand("peercron.cli.pools:pool", "Let several jobs share one limit on concurrent runs."),
     "crontab": LazyCommand("peercron.cli.crontab:crontab", "Check crontab files, and import them as jobs."),
     "apply": LazyCommand("peercron.cli.jobs.jobs_toml:apply", "Short for `job apply`."),

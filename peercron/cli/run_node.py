@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from peercron.config.fields import CONFIG_VARIABLE, FIELDS, Field, Kind
-from peercron.parent_process import end_with_parent, wait_for_parent
+from peercron.host.parent_process import end_with_parent, wait_for_parent
 
 Command = Callable[..., Any]
 
@@ -61,7 +61,7 @@ def node(**flags: Any) -> int:
     settings = import_module("peercron.config.settings").load(flags, os.environ)
     if settings.seed is not None:
         import_module("peercron.http.routes.jobs_toml").seed_command(settings.seed)
-    import_module("peercron.logging_setup").configure(settings)
+    import_module("peercron.telemetry.logging_setup").configure(settings)
     run_node = import_module("peercron.daemon.run").run_node
     wait_for_parent(os.environ)
     code: int = import_module("asyncio").run(run_node(settings))

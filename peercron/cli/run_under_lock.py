@@ -25,7 +25,7 @@ from peercron.cli.route_paths import lock_path
 from peercron.client import Connection
 from peercron.clock import LeaseClock
 from peercron.errors import ConfigError, PeercronError, Refused, Unreachable
-from peercron.exec_errors import explain_exec_error
+from peercron.host.exec_errors import explain_exec_error
 
 #: After SIGTERM, the command gets GRACE_SHARE of the lock's TTL to exit, but at most GRACE_S_MAX seconds.
 GRACE_S_MAX = 5.0

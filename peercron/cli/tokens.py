@@ -81,7 +81,7 @@ def create(
     The first token must have the scope admin. Once it exists, requests need a token. The token is generated locally:
     the cluster receives and stores only its digest.
     """
-    from peercron.api_credentials import digest_of, fresh_token
+    from peercron.api.credentials import digest_of, fresh_token
 
     options, secret = _with_root_access(options_of(), secret_file, cluster), fresh_token()
     connection = options.connection()
@@ -197,7 +197,7 @@ def _with_root_access(options: Options, secret_file: str | None, cluster: str) -
     """Return options whose token is a short-lived root credential. Without `secret_file`, return them unchanged."""
     if secret_file is None:
         return options
-    from peercron.api_credentials import root_credential
+    from peercron.api.credentials import root_credential
     from peercron.clock import SystemClock
 
     try:

@@ -12,7 +12,7 @@ from rich.text import Text
 from peercron.cli.members import COLUMNS
 from peercron.cli.output import relative_time, short_duration, short_name, style_of
 from peercron.cli.top_job_list import HELP, JobList, cells_of, is_failing
-from peercron.control_characters import printable
+from peercron.text.control_characters import printable
 from peercron.units import counted, parse_instant_ms
 
 Row = Mapping[str, Any]

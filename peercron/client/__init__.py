@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from peercron.client.client import Client
     from peercron.client.locks import Lock
     from peercron.client.queues import Delivery, Item, Queue
-    from peercron.client.state import Change, Entry, Listing
+    from peercron.client.shared_state import Change, Entry, Listing
     from peercron.client.sync import SyncClient, SyncLock, SyncQueue
 
 __all__ = [
@@ -31,12 +31,12 @@ __all__ = [
 
 #: Exported name -> its module. The modules are imported on first use, so that the CLI does not have to load aiohttp.
 _LAZY_MODULES = {
-    "Change": "state",
+    "Change": "shared_state",
     "Client": "client",
     "Delivery": "queues",
-    "Entry": "state",
+    "Entry": "shared_state",
     "Item": "queues",
-    "Listing": "state",
+    "Listing": "shared_state",
     "Lock": "locks",
     "Queue": "queues",
     "SyncClient": "sync",

@@ -8,6 +8,7 @@ from types import TracebackType
 
 from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.connection import AsyncConnection
+from peercron.client.default_addresses import application_addresses
 from peercron.client.events import stream_events
 from peercron.client.jobs import Jobs
 from peercron.client.json_types import EventView, Status
@@ -17,10 +18,9 @@ from peercron.client.locks import Lock, LockOptions
 from peercron.client.queues import Queue
 from peercron.client.request_encoding import seconds
 from peercron.client.session import SessionManager
-from peercron.client.state import State
-from peercron.default_addresses import application_addresses
+from peercron.client.shared_state import State
 from peercron.errors import ConfigError, Problem
-from peercron.text_decoding import TextError, decode_text
+from peercron.text.decoding import TextError, decode_text
 from peercron.units import Duration
 
 

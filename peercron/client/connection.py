@@ -13,6 +13,7 @@ from typing import Any, Final
 import aiohttp
 from yarl import URL
 
+from peercron.api.frames import PATH as FRAMES_PATH
 from peercron.client.blocking_connection import Answer, is_base_url
 from peercron.client.errors import (
     CUT_OFF,
@@ -31,7 +32,6 @@ from peercron.client.frame_connections import FrameConnections
 from peercron.client.idempotency import IDEMPOTENCY_LEVEL, STATUS
 from peercron.client.request_encoding import Request, authorization, encode_body
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Problem, Unreachable
-from peercron.requests_over_websocket import PATH as FRAMES_PATH
 
 #: Timeout for connecting to a node.
 CONNECT_S: Final = 2.0

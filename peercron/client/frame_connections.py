@@ -13,10 +13,7 @@ import aiohttp
 import msgspec
 from yarl import URL
 
-from peercron.client.errors import TIMED_OUT, no_response_error, reason_of
-from peercron.client.request_encoding import Request, encode_body
-from peercron.errors import PeercronError, Unreachable
-from peercron.requests_over_websocket import (
+from peercron.api.frames import (
     ACCEPTED,
     MESSAGE_BYTES_MAX,
     PENDING_MAX,
@@ -26,6 +23,9 @@ from peercron.requests_over_websocket import (
     ResponseFrame,
     Responses,
 )
+from peercron.client.errors import TIMED_OUT, no_response_error, reason_of
+from peercron.client.request_encoding import Request, encode_body
+from peercron.errors import PeercronError, Unreachable
 
 #: Path of the shared state.
 _KEYS: Final = "/v1/state/"

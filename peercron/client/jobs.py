@@ -10,7 +10,7 @@ from peercron.client.connection import AsyncConnection
 from peercron.client.json_types import FlowView, JobView, RunView
 from peercron.client.request_encoding import format_duration, resource_path, seconds
 from peercron.errors import Refused
-from peercron.json_conversion import definition_json, to_param
+from peercron.text.json_conversion import definition_json, to_param
 from peercron.units import Duration
 
 T = TypeVar("T")

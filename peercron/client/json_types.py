@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import NotRequired, TypedDict
 
-from peercron.json_conversion import JsonValue
+from peercron.text.json_conversion import JsonValue
 
 
 class MemberView(TypedDict):

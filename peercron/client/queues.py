@@ -18,7 +18,7 @@ from peercron.client.request_encoding import format_duration, name_path, seconds
 from peercron.client.session import SessionManager
 from peercron.clock import LeaseClock
 from peercron.errors import LeaseLost, PeercronError, Refused
-from peercron.json_conversion import JsonValue, StoredValue, from_json
+from peercron.text.json_conversion import JsonValue, StoredValue, from_json
 from peercron.units import Duration
 
 T = TypeVar("T")

@@ -28,9 +28,9 @@ from peercron.client.loop_thread import (
     wrapping,
 )
 from peercron.client.queues import Delivery, Item, Queue
-from peercron.client.state import State
+from peercron.client.shared_state import State
 from peercron.errors import PeercronError
-from peercron.json_conversion import StoredValue
+from peercron.text.json_conversion import StoredValue
 from peercron.units import Duration
 
 T = TypeVar("T")

@@ -11,8 +11,8 @@ from typing import Any
 
 from peercron.core.limits import NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
 from peercron.errors import Problem
-from peercron.text_decoding import TextError, decode_text, with_newlines
-from peercron.toml_errors import cure
+from peercron.text.decoding import TextError, decode_text, with_newlines
+from peercron.text.toml_errors import cure
 
 
 class Kind(Enum):

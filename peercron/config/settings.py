@@ -11,7 +11,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from peercron.address import (
+from peercron.config.fields import FIELDS, Value, gather, misspelt_variables
+from peercron.config.timeouts import PROFILES, Timers
+from peercron.core.limits import MEMBERS_MAX, NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
+from peercron.errors import ConfigError, Problem
+from peercron.net.address import (
     NAME_PATTERN,
     address_towards,
     beside,
@@ -24,10 +28,6 @@ from peercron.address import (
     peer_names,
     split_address,
 )
-from peercron.config.fields import FIELDS, Value, gather, misspelt_variables
-from peercron.config.timeouts import PROFILES, Timers
-from peercron.core.limits import MEMBERS_MAX, NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
-from peercron.errors import ConfigError, Problem
 from peercron.units import format_duration, format_size, parse_duration_ms, parse_size
 
 HTTP_PORT_OFFSET = 1_000

@@ -18,8 +18,8 @@ from peercron.consensus.messages import ELECTION_MESSAGES, ProtocolError
 from peercron.consensus.replica import Replica
 from peercron.consensus.snapshotter import SNAPSHOT_JOURNAL_BYTES, Snapshotter
 from peercron.consensus.step_output import Output
-from peercron.counters import Counters
 from peercron.errors import NoLeader, PeercronError
+from peercron.telemetry.counters import Counters
 
 log = logging.getLogger(__name__)
 

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from typing import Any, Final, Protocol
 
 from peercron.errors import PeerRejected
-from peercron.tls.certificate_hosts import is_valid_for
-from peercron.tls.handshake_errors import reason_of
+from peercron.net.tls.certificate_hosts import is_valid_for
+from peercron.net.tls.handshake_errors import reason_of
 from peercron.wire.frames import NONCE_BYTES, Channel, Claim, Credentials
 from peercron.wire.untyped_msgpack import pack, unpack
 

@@ -16,15 +16,15 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final, Protocol
 
-from peercron.acceptor import Acceptor
-from peercron.address import join_address, split_address
 from peercron.consensus.dialer import Address, Dialer
 from peercron.consensus.messages import ProtocolError
 from peercron.consensus.peer_connection import PeerConnection
 from peercron.consensus.tcp_connect import connect
 from peercron.errors import PeerRejected
-from peercron.tls.certificates import NodeCertificates
-from peercron.tls.handshake_errors import reason_of, tls_errors
+from peercron.net.acceptor import Acceptor
+from peercron.net.address import join_address, split_address
+from peercron.net.tls.certificates import NodeCertificates
+from peercron.net.tls.handshake_errors import reason_of, tls_errors
 from peercron.wire.frames import Claim, Credentials
 from peercron.wire.untyped_msgpack import pack
 

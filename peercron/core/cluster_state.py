@@ -18,13 +18,13 @@ from peercron.core.model.idempotency import Answered
 from peercron.core.model.incoming_payloads import Payload, PayloadUpload
 from peercron.core.model.job_file_uploads import StagedFile
 from peercron.core.model.jobs import Cursor, Job
-from peercron.core.model.key_values import Change, Key, KeyOrder
 from peercron.core.model.leases import Lease
 from peercron.core.model.locks import Grant, Lock, Waiter
 from peercron.core.model.members import Invitation, Member, Seat
 from peercron.core.model.message_queues import Delivery, Item, Queue, QueueIndex
 from peercron.core.model.placement_history import Incumbent, Place, Wellness
 from peercron.core.model.runs import Run
+from peercron.core.model.shared_state import Change, Key, KeyOrder
 from peercron.core.model.slice_mode import Slices
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.tokens import Token

@@ -80,10 +80,10 @@ from peercron.core.commands import (
 )
 from peercron.core.model.health_checks import UrlProbe
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.model.key_values import Key
 from peercron.core.model.members import MemberInfo
 from peercron.core.model.policies import Mode, Require
 from peercron.core.model.runs import Attempt, AttemptState, Run
+from peercron.core.model.shared_state import Key
 from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, TcpTask
 from peercron.core.model.triggers import ConditionTrigger, EventTrigger, HookTrigger, ProbeTrigger, QueueTrigger
 from peercron.core.reasons import coded

@@ -14,7 +14,7 @@ from peercron.crontab.commands import CommandText, command_of
 from peercron.crontab.entries import Entry, InvalidLine, Setting, empty_windows_lines, header_lines, read_lines
 from peercron.crontab.schedules import read_schedule
 from peercron.errors import ConfigError
-from peercron.jobspec import read_job
+from peercron.jobspec.parse import read_job
 
 SLUG_LENGTH_MAX = 40
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")

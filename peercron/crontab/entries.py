@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import takewhile
 
-from peercron.text_decoding import has_invalid_bytes, with_newlines
+from peercron.text.decoding import has_invalid_bytes, with_newlines
 
 #: NAME = value. Either side may be quoted. Text after a closing quote is an error.
 _SETTING = re.compile(

@@ -24,9 +24,9 @@ from peercron.consensus.log_storage import LogStorage
 from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotDamaged, SnapshotStore
 from peercron.core.model.members import Configuration, Role
-from peercron.data_dir import RETIRED, DataDir, Identity, cluster_name
 from peercron.errors import DataDirError
-from peercron.state_machine import StateMachine
+from peercron.node.data_dir import RETIRED, DataDir, Identity, cluster_name
+from peercron.node.state_machine import StateMachine
 
 #: Number of hexadecimal digits at the end of a cluster id.
 ID_DIGITS: Final = 12

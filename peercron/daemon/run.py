@@ -24,7 +24,6 @@ from peercron.daemon.loopback_hostname import listen_for_members
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.daemon.signals import SignalHandlers
 from peercron.daemon.systemd import SystemdReporter, report_loading
-from peercron.data_dir import REJOIN_ADVICE
 from peercron.errors import (
     ConfigError,
     DataDirError,
@@ -41,18 +40,19 @@ from peercron.errors import (
 )
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
 from peercron.execution.guardian_restart import GuardianNotStarted
-from peercron.full_disk_errors import disk_full
+from peercron.host.full_disk_errors import disk_full
+from peercron.host.open_files_limit import raise_soft_limit
 from peercron.http.app import Server, serve
-from peercron.logging_setup import rename_node
+from peercron.net.tls.certificates import NodeCertificates
 from peercron.node import Node, NodeApi
+from peercron.node.data_dir import REJOIN_ADVICE
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.discovery import find_cluster
 from peercron.node.membership.join import join
 from peercron.node.membership.own_membership import FINAL
 from peercron.node.membership.rejoin import prepare_rejoin
 from peercron.node.node import log_failure
-from peercron.open_files_limit import raise_soft_limit
-from peercron.tls.certificates import NodeCertificates
+from peercron.telemetry.logging_setup import rename_node
 from peercron.wire.snapshot import SnapshotUnreadable
 
 log = logging.getLogger(__name__)

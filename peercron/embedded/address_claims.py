@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import ClassVar, Final
 from weakref import WeakSet
 
-from peercron.address import beside, split_address
 from peercron.core.limits import MEMBERS_MAX
+from peercron.net.address import beside, split_address
 
 #: A node's HTTP port is its peer port plus this offset. `peercron node` has the same default.
 HTTP_OFFSET: Final = 1_000

@@ -11,13 +11,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from peercron.address import beside, is_local, own_address, split_address
 from peercron.client import Client
-from peercron.default_addresses import set_application_addresses
+from peercron.client.default_addresses import set_application_addresses
 from peercron.embedded.node_enabled import VARIABLE, is_enabled
 from peercron.embedded.peers import read_peers
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.jobs import AnyJob, Job
+from peercron.net.address import beside, is_local, own_address, split_address
 
 if TYPE_CHECKING:
     from peercron.embedded.address_claims import FileLock, Place, Places

@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Final, NoReturn
 
-from peercron import parent_process
 from peercron.execution.application_calls import VARIABLE as APPLICATION
+from peercron.host import parent_process
 
 #: Variables that a node does not inherit, because its command line has these settings.
 OWN_VARIABLES: Final = frozenset(

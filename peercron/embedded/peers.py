@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from peercron.address import is_loopback, join_address, split_address
 from peercron.core.limits import MEMBERS_MAX
 from peercron.errors import ConfigError, Problem
+from peercron.net.address import is_loopback, join_address, split_address
 
 #: Addresses of a cluster on one host.
 DEFAULT: Final = ("127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402")

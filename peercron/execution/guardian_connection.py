@@ -14,7 +14,7 @@ from typing import Any
 
 from peercron.execution.constants import GUARDIAN_START_S
 from peercron.execution.guardian_protocol import LineBuffer, LineTooLong, decode, encode
-from peercron.open_files_limit import SOFT_AT_START
+from peercron.host.open_files_limit import SOFT_AT_START
 
 log = logging.getLogger(__name__)
 

@@ -23,7 +23,7 @@ from peercron.execution.constants import (
 )
 from peercron.execution.guardian_connection import GuardianProcess
 from peercron.execution.leftover_processes import claim_guardian_lock, take_lock
-from peercron.full_disk_errors import disk_full
+from peercron.host.full_disk_errors import disk_full
 
 log = logging.getLogger(__name__)
 

@@ -21,7 +21,7 @@ from peercron.execution.constants import (
 )
 from peercron.execution.http_expectations import flaw_of_response
 from peercron.execution.tcp_keepalive import keep_alive
-from peercron.tls.extra_authorities import trust_also
+from peercron.net.tls.extra_authorities import trust_also
 
 _REDIRECTS = frozenset({301, 302, 303, 307, 308})
 #: Headers that are removed when a redirect leads to another scheme, host or port.

@@ -22,7 +22,7 @@ from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule
 from peercron.execution.output_retention import prune
 from peercron.execution.process_attempts import CommandAttempts, file_stem
-from peercron.text_decoding import without_surrogates
+from peercron.text.decoding import without_surrogates
 
 log = logging.getLogger(__name__)
 

@@ -9,8 +9,13 @@ from types import ModuleType
 import aiohttp
 from aiohttp import web
 
-from peercron.acceptor import Acceptor
-from peercron.address import split_address
+from peercron.background.alert_sender import send_alerts
+from peercron.background.dead_mans_switch import ping_watchers
+from peercron.background.history_copier import copy_history
+from peercron.background.outage_alerts import tell_outages
+from peercron.background.output_retention import remove_old_outputs
+from peercron.background.output_sender import send_outputs
+from peercron.background.problem_watcher import watch_problems
 from peercron.clock import Clock, SystemClock
 from peercron.config.fields import nearest
 from peercron.config.settings import Settings
@@ -18,22 +23,13 @@ from peercron.errors import ConfigError, Problem
 from peercron.execution.http_request import open_socket
 from peercron.execution.output_copies import OutputCopies
 from peercron.http.auth import TOKEN_SYNC, TokenSync, authorize
-from peercron.http.background.alert_sender import send_alerts
-from peercron.http.background.dead_mans_switch import ping_watchers
-from peercron.http.background.history_copier import copy_history
-from peercron.http.background.outage_alerts import tell_outages
-from peercron.http.background.output_retention import remove_old_outputs
-from peercron.http.background.output_sender import send_outputs
-from peercron.http.background.problem_watcher import watch_problems
 from peercron.http.commit import check_idempotency_headers
 from peercron.http.connection_limits import CONNECTIONS, Connections, connections_max, watch_connection
 from peercron.http.disconnects import DISCONNECTS, DisconnectMonitor
 from peercron.http.errors import SERVER_LOG, BadRequest, handle_errors, tls_required_response
-from peercron.http.interfaces import CERTIFICATES, CLOCK, NODE, OUTPUT_COPIES, NodePort
-from peercron.http.lock_waiters import abandoned_waiters
+from peercron.http.interfaces import CERTIFICATES, CLOCK, NODE, OUTPUT_COPIES
 from peercron.http.origin_and_host_checks import reject_cross_origin
 from peercron.http.outgoing_session import PEER_CONNECT_S, PEERS
-from peercron.http.queue_waiters import queue_waiters
 from peercron.http.request_parameters import Handler, Route, allows_stale, check_names
 from peercron.http.response import LAST_CHANGES, LastChanges, add_headers
 from peercron.http.routes import (
@@ -80,7 +76,12 @@ from peercron.http.routes.snapshots import IN_PROGRESS
 from peercron.http.routes.websocket_requests import FRAME_CONNECTIONS, stop_frame_connections
 from peercron.http.shared_state_feed import STATE_FEED, StateFeed
 from peercron.http.subrequests import check_inner_request
-from peercron.tls.certificates import NodeCertificates
+from peercron.net.acceptor import Acceptor
+from peercron.net.address import split_address
+from peercron.net.tls.certificates import NodeCertificates
+from peercron.node.lock_waiters import abandoned_waiters
+from peercron.node.port import NodePort
+from peercron.node.queue_waiters import queue_waiters
 
 #: Each module has a table ROUTES. The order matters only among routes with the same fixed path prefix: there, the first
 #: matching route handles the request.

@@ -14,7 +14,7 @@ from typing import Final
 
 from aiohttp import web
 
-from peercron.api_credentials import (
+from peercron.api.credentials import (
     attempt_of_credential,
     digest_of,
     is_root_credential,
@@ -27,7 +27,8 @@ from peercron.core.placement.shard_actions import holder_of
 from peercron.core.views.json_rows import instant
 from peercron.errors import NoLeader, OutcomeUnknown, Refused
 from peercron.http.errors import BadRequest
-from peercron.http.interfaces import CLOCK, NodePort, node_of
+from peercron.http.interfaces import CLOCK, node_of
+from peercron.node.port import NodePort
 
 #: The scope that a request needs. Not set if the route needs none. Some handlers set it later, by calling `authorize`.
 REQUIRED_SCOPE: web.RequestKey[Scope] = web.RequestKey("required_scope", Scope)

@@ -8,18 +8,17 @@ from typing import Any, TypeVar
 import msgspec
 from aiohttp import web
 
+from peercron.api.field_types import JSON_INTEGER_MAX
 from peercron.config.fields import nearest
 from peercron.errors import ConfigError, Problem
 from peercron.http.errors import BadRequest
-from peercron.text_decoding import TextError, decode_text
+from peercron.text.decoding import TextError, decode_text
 from peercron.units import DURATION_FORM, parse_duration_ms
 
 Choice = TypeVar("Choice", bound=StrEnum)
 T = TypeVar("T")
 #: Encodings that cannot be recognized from the bytes. The header Content-Type must name them.
 _SINGLE_BYTE = frozenset({"iso-8859-1", "latin1", "windows-1252"})
-#: JavaScript represents every integer up to this one exactly.
-JSON_INTEGER_MAX = (1 << 53) - 1
 
 
 class BodyFields:

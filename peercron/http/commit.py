@@ -16,8 +16,9 @@ from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.errors import OutcomeUnknown, ProposalError, Refused
 from peercron.http.auth import caller_of
 from peercron.http.errors import BadRequest
-from peercron.http.interfaces import NodePort, node_of
+from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import TIMEOUT_S
+from peercron.node.port import NodePort
 
 log = logging.getLogger(__name__)
 

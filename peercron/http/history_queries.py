@@ -13,8 +13,9 @@ from peercron.errors import Refused
 from peercron.history.history_file import Gap
 from peercron.history.queries import Window, dropped_ms, find_run, gaps, too_old_ms
 from peercron.http.errors import BadRequest
-from peercron.http.interfaces import CLOCK, HistoryPort, NodePort, node_of
+from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.request_parameters import query_instant_ms
+from peercron.node.port import HistoryPort, NodePort
 from peercron.units import parse_duration_ms
 
 #: How far back an answer reaches if the request has no ?since.

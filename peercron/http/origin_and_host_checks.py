@@ -9,10 +9,11 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from peercron.address import is_ip_address, is_loopback, split_address
 from peercron.http.auth import SAFE_METHODS
 from peercron.http.errors import BadRequest
-from peercron.http.interfaces import NodePort, node_of
+from peercron.http.interfaces import node_of
+from peercron.net.address import is_ip_address, is_loopback, split_address
+from peercron.node.port import NodePort
 
 #: Prefix of webhook paths. The webhook route calls `check_host` itself, but only for jobs without `webhook_secret`.
 #: Signed calls may have any name in the Host header, because tunnels and proxies pass on a public name.

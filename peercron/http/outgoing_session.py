@@ -8,7 +8,7 @@ import aiohttp
 from aiohttp import web
 
 from peercron.core.model.members import Member
-from peercron.http.interfaces import NodePort
+from peercron.node.port import NodePort
 
 PEER_CONNECT_S: Final = 2.0
 #: The HTTP client for requests to other nodes, alert channels and external watchers.

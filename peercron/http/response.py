@@ -14,8 +14,9 @@ from aiohttp import web
 
 from peercron.http.auth import authorize_again
 from peercron.http.disconnects import is_disconnected
-from peercron.http.interfaces import CLOCK, NodePort, node_of
+from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.request_parameters import fresh_state, query_duration_ms, query_integer
+from peercron.node.port import NodePort
 
 T = TypeVar("T")
 WAIT_MS = 30_000

@@ -17,11 +17,11 @@ from typing import Final, Protocol
 
 from aiohttp import web
 
+from peercron.api.frames import RequestFrame, ResponseFrame
 from peercron.core.commands import PutKey, ReleaseLock
 from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.response import common_headers
 from peercron.http.write_fast_path import DirectWrites, direct_write, may_write
-from peercron.requests_over_websocket import RequestFrame, ResponseFrame
 
 #: Start of every request that can be answered without aiohttp.
 _PUT: Final = b"PUT /v1/state/"

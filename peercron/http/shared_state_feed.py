@@ -10,10 +10,10 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
-from peercron.core.apply.key_value_history import LEVEL
+from peercron.core.apply.shared_state_history import LEVEL
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import RELEASES
-from peercron.core.model.key_values import Change
+from peercron.core.model.shared_state import Change
 from peercron.errors import Compacted, Refused
 
 #: Limits of one batch. Without them, a client that is far behind could block the event loop and fill the memory.

@@ -2,7 +2,7 @@
 middlewares, which cost more than the write itself.
 
 A plain request has no query and no unusual headers. Plain requests arrive on a WebSocket (see
-`peercron/requests_over_websocket.py`), or on an HTTP connection where `sequential_write_shortcut` finds them. They get
+`peercron/api/frames.py`), or on an HTTP connection where `sequential_write_shortcut` finds them. They get
 the same responses as from the normal handlers in `http/routes`.
 """
 
@@ -18,21 +18,22 @@ import msgspec
 from aiohttp import web
 from aiohttp.web_urldispatcher import UrlMappingMatchInfo
 
+from peercron.api.field_types import JSON_INTEGER_MAX
+from peercron.api.frames import PREFER_ACCEPTED, RequestFrame, ResponseFrame
 from peercron.core.command_result import Done
 from peercron.core.commands import Once, PutKey, ReleaseLock
 from peercron.core.model.tokens import Scope
 from peercron.errors import Refused
 from peercron.http.auth import CALLER, REQUIRED_SCOPE, TOKEN_SYNC, authorize_again, caller_of
-from peercron.http.body_fields import JSON_INTEGER_MAX
 from peercron.http.commit import IDEMPOTENCY_KEY_MAX, digest_of_request, propose, wait_applied
 from peercron.http.errors import handle_errors
-from peercron.http.interfaces import CLOCK, NodePort, node_of
+from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.response import revision_etag
 from peercron.http.routes.locks import acquire, is_accepted
 from peercron.http.routes.metrics import METRICS_REGISTRY
 from peercron.http.shared_state_feed import is_json
 from peercron.http.subrequests import InnerRequest
-from peercron.requests_over_websocket import PREFER_ACCEPTED, RequestFrame, ResponseFrame
+from peercron.node.port import NodePort
 
 JSON: Final = "application/json"
 

@@ -17,7 +17,7 @@ from typing import Any
 from peercron.errors import ConfigError, Problem
 from peercron.jobs.django_setup import set_up_django
 from peercron.jobs.job_class import Job, name_of
-from peercron.json_conversion import definition_json
+from peercron.text.json_conversion import definition_json
 
 #: Keys of jobs.toml that are not copied from the attributes of a class. This module sets some of them itself.
 NOT_ATTRIBUTES = frozenset({"command", "shell", "http", "tcp", "class", "owner", "name", "background"})

@@ -12,13 +12,13 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Protocol, TypeVar, Unpack
 
 from peercron.core.limits import CHECKPOINT_BYTES_MAX
-from peercron.json_conversion import JsonValue, StoredValue, from_json, to_json
+from peercron.text.json_conversion import JsonValue, StoredValue, from_json, to_json
 
 if TYPE_CHECKING:
     from peercron.client import Client, Lock, SyncClient, SyncLock, SyncQueue
     from peercron.client.locks import LockArguments
     from peercron.client.queues import Queue
-    from peercron.client.state import State
+    from peercron.client.shared_state import State
     from peercron.client.sync import SyncState
 
 T = TypeVar("T")
@@ -168,7 +168,7 @@ class RunContext(_FactsAsAttributes):
 
     @property
     def state(self) -> State:
-        """The shared state: `await ctx.state.incr("search/generation")`; see `peercron.client.state.State`."""
+        """The shared state: `await ctx.state.incr("search/generation")`; see `peercron.client.shared_state.State`."""
         return self.reach.client.state
 
     def lock(self, name: str, **how: Unpack[LockArguments]) -> Lock:

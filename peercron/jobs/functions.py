@@ -12,7 +12,7 @@ from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, overlo
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
 from peercron.jobs.context import PlainRunContext, RunContext
 from peercron.jobs.job_class import Job, name_of
-from peercron.json_conversion import from_json
+from peercron.text.json_conversion import from_json
 from peercron.units import Duration
 
 P = ParamSpec("P")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from peercron.address import join_address, split_address
 from peercron.core import limits
 from peercron.core.model.health_checks import (
     CHECK_FALL,
@@ -22,6 +21,7 @@ from peercron.core.model.health_checks import (
 from peercron.jobspec.problems import AddProblem, duration_ms, exactly_one_of
 from peercron.jobspec.schema import CheckTable, CheckUrlTable, ProcessTable, ServiceTable
 from peercron.jobspec.task_kinds import read_statuses
+from peercron.net.address import join_address, split_address
 from peercron.units import format_duration
 
 _PROBES: Final = ("process", "service", "endpoint")

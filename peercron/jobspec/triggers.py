@@ -5,7 +5,6 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any, Final
 
-from peercron.address import join_address, split_address
 from peercron.core import limits
 from peercron.core.model.health_checks import (
     CHECK_FALL,
@@ -38,6 +37,7 @@ from peercron.jobspec.health_checks import probe_duration_ms, read_url_probe, re
 from peercron.jobspec.problems import AddProblem, duration_ms, exactly_one_of
 from peercron.jobspec.schema import JOB_KEYS, JobTable, OnTable
 from peercron.jobspec.task_kinds import read_reference
+from peercron.net.address import join_address, split_address
 from peercron.units import format_duration, format_instant, instant_ms
 
 #: Triggers that depend only on the time.

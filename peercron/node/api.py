@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from peercron.address import is_loopback, split_address
 from peercron.config.settings import Settings
 from peercron.core.apply.idempotency import LEVEL as ONCE_LEVEL
 from peercron.core.cluster_state import ClusterState, Resource
@@ -16,12 +15,13 @@ from peercron.core.commands import Command, Once, Proposal
 from peercron.core.feature_level import SINCE
 from peercron.core.model.tokens import KnownTokens
 from peercron.core.reasons import words
-from peercron.counters import Counters, Gauges
 from peercron.errors import NoLeader
 from peercron.errors import Refused as RefusedError
-from peercron.node.history import History
+from peercron.net.address import is_loopback, split_address
+from peercron.node.history_writer import History
 from peercron.node.jobs_from_modules import JobImports, ModuleResult
 from peercron.node.node import Node
+from peercron.telemetry.counters import Counters, Gauges
 from peercron.units import counted
 
 #: The lowest feature level in which a proposal contains the name of its caller.

@@ -16,7 +16,7 @@ from peercron.core.timer_queue import TimerQueue
 from peercron.errors import Busy, NoLeader, Refused
 from peercron.node.leader_requests import LeaderRequests
 from peercron.node.proposals import Submit
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
 
 log = logging.getLogger(__name__)
 

@@ -19,12 +19,12 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from peercron.api_credentials import digest_of, founding_token
+from peercron.api.credentials import digest_of, founding_token
 from peercron.consensus.log_entry import BATCH, Entry
 from peercron.core.commands import CreateToken
 from peercron.core.model.tokens import KnownTokens, Scope, Token
-from peercron.data_dir import DataDir, Identity, cluster_name
 from peercron.errors import ConfigError, Problem
+from peercron.node.data_dir import DataDir, Identity, cluster_name
 from peercron.wire.untyped_msgpack import unpack
 
 NAME: Final = "first"

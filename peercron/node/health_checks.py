@@ -5,16 +5,16 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from peercron.address import split_address
 from peercron.core.command_result import Done, Verdict
 from peercron.core.commands import ReportHealth
 from peercron.core.limits import HEALTH_DETAIL_LENGTH_MAX, HEALTH_REPORTS_MAX
 from peercron.core.model.health_results import HealthReport
 from peercron.core.reconciler.health_checks import AssignedCheck, assigned_checks
 from peercron.errors import ProposalError
+from peercron.net.address import split_address
 from peercron.node.proposals import Submit
+from peercron.node.state_machine import StateMachine
 from peercron.probes.schedule import ProberProtocol, ProbeSchedule, Target, target
-from peercron.state_machine import StateMachine
 
 REPORT_TIMEOUT_S: Final = 5.0
 REPORT_PAUSE_S: Final = 0.5

@@ -14,14 +14,14 @@ from peercron.consensus.file_operations import Disk, FolderDisk
 from peercron.consensus.journal import TAIL_ENTRIES_MAX
 from peercron.consensus.snapshotter import SNAPSHOT_JOURNAL_BYTES
 from peercron.consensus.transport import Listener, PeerAdmission, Transport
-from peercron.data_dir import DataDir, Identity
 from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, Executor
 from peercron.execution.supervisor import Supervisor
 from peercron.history.history_file import HistoryFile, Retention
+from peercron.net.tls.certificates import NodeCertificates
+from peercron.node.data_dir import DataDir, Identity
 from peercron.probes.schedule import ProberProtocol
 from peercron.probes.single_probe import Prober
-from peercron.tls.certificates import NodeCertificates
 from peercron.wire.frames import Credentials, secret_key
 
 #: Path of the history file in the data directory.

@@ -20,9 +20,9 @@ from peercron.core.command_result import Done
 from peercron.core.commands import ApplyJobs, Command
 from peercron.errors import ConfigError, Problem, ProposalError
 from peercron.execution.interfaces import Executor, ImportedModule
-from peercron.jobspec import JobsDocument, read_document
+from peercron.jobspec.parse import JobsDocument, read_document
 from peercron.node.module_import_problems import ImportProblems
-from peercron.recent_warnings import PROBLEMS
+from peercron.telemetry.recent_warnings import PROBLEMS
 
 log = logging.getLogger(__name__)
 

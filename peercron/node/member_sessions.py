@@ -18,10 +18,10 @@ from peercron.core.commands import ExpireSession, OpenSession
 from peercron.core.feature_level import info_in_level
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.reasons import words
-from peercron.data_dir import DataDir, Identity, is_of_copy
 from peercron.errors import DataDirError, NoLeader, ProposalError
+from peercron.node.data_dir import DataDir, Identity, is_of_copy
 from peercron.node.proposals import Proposals
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
 
 log = logging.getLogger(__name__)
 

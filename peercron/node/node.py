@@ -9,8 +9,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from peercron.address import split_address
-from peercron.api_credentials import run_credential
+from peercron.api.credentials import run_credential
 from peercron.config.settings import Settings
 from peercron.consensus.driver import Driver
 from peercron.consensus.proposer import Proposer
@@ -20,17 +19,18 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.history_rows import Incident
 from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.tokens import KnownTokens
-from peercron.data_dir import RETIRED
 from peercron.errors import DataDirError, ProposalError, TooOld
 from peercron.execution.interfaces import AttemptResult
+from peercron.net.address import split_address
 from peercron.node import leader_requests, module_import_problems
 from peercron.node.change_waiters import StateWaiters
 from peercron.node.client_leases import Leases
 from peercron.node.cluster_clock import ClusterClock
 from peercron.node.cluster_status import SEND_EVERY_S, ClusterStatus, two_voters_warning
+from peercron.node.data_dir import RETIRED
 from peercron.node.first_token import first_token
 from peercron.node.health_checks import HealthReporter
-from peercron.node.history import History
+from peercron.node.history_writer import History
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.leader_requests import LeaderRequests
 from peercron.node.leadership import HANDOVER_S, Leadership
@@ -46,8 +46,8 @@ from peercron.node.reconciler import Reconciler
 from peercron.node.slice_mode.clock_check import ClockCheck
 from peercron.node.slice_mode.journal import SliceJournal
 from peercron.node.slice_mode.runner import SliceRunner
+from peercron.node.state_machine import StateMachine
 from peercron.node.unapplied_tokens import AccessTokens
-from peercron.state_machine import StateMachine
 
 log = logging.getLogger(__name__)
 

@@ -11,7 +11,7 @@ from peercron.core.planner.planner import Planner
 from peercron.errors import Busy, NoLeader
 from peercron.node.cluster_clock import ClusterClock
 from peercron.node.proposals import Submit
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
 
 #: If the result of a planned command is unknown after this long, the command is planned again.
 PLAN_TIMEOUT_S: Final = 5.0

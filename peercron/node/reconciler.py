@@ -41,7 +41,7 @@ from peercron.execution import reasons
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, Executor
 from peercron.node.flow_step_results import earlier_results, result_variables
 from peercron.node.proposals import Submit
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
 
 log = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache
 
-from peercron.open_files_limit import SOFT_AT_START
+from peercron.host.open_files_limit import SOFT_AT_START
 from peercron.probes.limits import KILL_WAIT_S, OUTPUT_BYTES_MAX
 
 #: Environment variables with these prefixes are not passed to commands. They hold the node's settings, including

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from aiohttp import ClientError, ClientSession, DummyCookieJar, TCPConnector
 
 from peercron.core.model.health_checks import CommandProbe, EndpointProbe, FileProbe, Probe, ProcessProbe, UrlProbe
+from peercron.net.tls.extra_authorities import trust_also
 from peercron.probes.command import run_command
 from peercron.probes.limits import (
     HEADER_BYTES_MAX,
@@ -21,8 +22,7 @@ from peercron.probes.limits import (
     PROCESS_NAME_BYTES_MAX,
     THREADS_MAX,
 )
-from peercron.text_decoding import without_surrogates
-from peercron.tls.extra_authorities import trust_also
+from peercron.text.decoding import without_surrogates
 
 
 class Result(NamedTuple):

@@ -25,12 +25,12 @@ from peercron.core.commands import (
     ReleaseLock,
 )
 from peercron.core.commands.locks import Waiting, lock_result
-from peercron.core.model.key_values import Key
 from peercron.core.model.locks import Claim, Lock, LockKind
+from peercron.core.model.shared_state import Key
 from peercron.core.placement.shard_actions import holder_of
 from peercron.errors import LeaseLost, Refused
 from peercron.jobs import Facts
-from peercron.json_conversion import from_json
+from peercron.text.json_conversion import from_json
 from peercron.units import Duration
 
 T = TypeVar("T")
@@ -51,7 +51,7 @@ class ClusterAccess(Protocol):
 
 
 class LocalState:
-    """Stands in for `peercron.client.state.State`, but has no `watch`."""
+    """Stands in for `peercron.client.shared_state.State`, but has no `watch`."""
 
     def __init__(self, cluster: ClusterAccess) -> None:
         self._cluster = cluster
@@ -65,7 +65,7 @@ class LocalState:
         return None if found is None else from_json(decoded(found.value), kind, key)
 
     async def entry(self, key: str, *, stale: bool = False) -> Any:
-        from peercron.client.state import Entry
+        from peercron.client.shared_state import Entry
 
         found = self._find(key)
         return None if found is None else Entry(key, decoded(found.value), found.revision)
@@ -91,7 +91,7 @@ class LocalState:
         return True
 
     async def list(self, prefix: str = "", *, namespace: str = DEFAULT_NAMESPACE, stale: bool = False) -> Any:
-        from peercron.client.state import Entry, Listing
+        from peercron.client.shared_state import Entry, Listing
 
         found = sorted(self._cluster.state.keys.get(namespace, {}).items())
         entries = [Entry(key, decoded(row.value), row.revision) for key, row in found if key.startswith(prefix)]

@@ -12,7 +12,7 @@ from peercron.core.queries.packed_flows import find_flow
 from peercron.core.reasons import words
 from peercron.core.views.flows import flow_view
 from peercron.errors import RunNotFound
-from peercron.json_conversion import JsonValue
+from peercron.text.json_conversion import JsonValue
 
 
 @dataclass(frozen=True, slots=True)

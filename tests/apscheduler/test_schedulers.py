@@ -30,7 +30,7 @@ from peercron.core.schedule.slots import next_slot
 from peercron.crontab.host_timezone import host_timezone
 from peercron.errors import ConfigError
 from peercron.jobs import Facts, RunContext, perform
-from peercron.jobspec import read_job
+from peercron.jobspec.parse import read_job
 from peercron.units import format_instant, instant_ms
 from tests.polling import until
 

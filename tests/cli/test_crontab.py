@@ -17,7 +17,7 @@ from peercron.cli.root import cli
 from peercron.clock import SystemClock
 from peercron.crontab import Options, convert
 from peercron.crontab.entries import Entry
-from peercron.jobspec import read_document, read_job
+from peercron.jobspec.parse import read_document, read_job
 from tests.cli.conftest import Shell
 
 CRONTABS = sorted((Path(__file__).parent / "crontabs").glob("*.crontab"))

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from peercron.client import Connection
+from peercron.doctor import node as node_findings
 from peercron.errors import Refused
-from peercron.http import node_findings
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING
 

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from peercron.api_credentials import run_credential
+from peercron.api.credentials import run_credential
 from peercron.cli import lock_watchdog, run_under_lock
 from peercron.cli.locks import _owner
 from peercron.client import Connection

@@ -169,7 +169,7 @@ def test_a_node_gets_its_settings_from_flags_and_environment(monkeypatch: pytest
         return 3
 
     monkeypatch.setattr("peercron.daemon.run.run_node", run_node)
-    monkeypatch.setattr("peercron.logging_setup.configure", seen.append)
+    monkeypatch.setattr("peercron.telemetry.logging_setup.configure", seen.append)
     args = ["--peers", "127.0.0.1:1,127.0.0.1:2", "--self", "127.0.0.1:2", "--tag", "a=b", "--tag", "c=d"]
     result = CliRunner().invoke(cli, args, env={"PEERCRON_DC": "east"})
     assert result.exit_code == 3

@@ -14,11 +14,11 @@ import pytest
 from aiohttp import web
 
 from peercron.cli import progress, snapshots
-from peercron.core.views.state_digest import digest
 from peercron.errors import OutcomeUnknown
 from peercron.http.routes import snapshots as snapshot_routes
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING
+from tests.core.state_digest import digest
 from tests.wire.test_snapshot_file import HEADER, SMALL, sealed
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from peercron.api_credentials import digest_of, is_token
+from peercron.api.credentials import digest_of, is_token
 from peercron.client import Answer, Connection
 from peercron.clock import SystemClock
 from peercron.core.model.tokens import Scope

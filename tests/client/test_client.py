@@ -11,11 +11,11 @@ import pytest
 
 import peercron.client
 from peercron import errors
-from peercron.api_credentials import digest_of, fresh_token, run_credential
+from peercron.api.credentials import digest_of, fresh_token, run_credential
 from peercron.client import Change, Client, Entry
 from peercron.client.blocking_connection import Answer
 from peercron.client.request_encoding import Request
-from peercron.core.apply import idempotency, key_value_history
+from peercron.core.apply import idempotency, shared_state_history
 from peercron.core.commands import CreateToken, PutKey
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.tokens import Scope
@@ -106,7 +106,7 @@ async def test_a_key_can_be_incremented_expire_and_be_deleted(client: Client, si
 
 
 async def test_a_list_can_have_many_pages(client: Client, site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("peercron.client.state.PAGE", 2)
+    monkeypatch.setattr("peercron.client.shared_state.PAGE", 2)
     for n in range(5):
         await client.state.put(f"p/{n}", n)
     await client.state.put("q", 9)
@@ -153,7 +153,7 @@ async def test_a_watch_resumes_at_another_node(start_site: StartSite, monkeypatc
 async def test_a_watch_that_is_too_far_behind_raises_compacted(
     client: Client, site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(key_value_history, "CHANGES_KEPT", 1)
+    monkeypatch.setattr(shared_state_history, "CHANGES_KEPT", 1)
     first = await client.state.put("k", 1)
     for _ in range(3):
         done(site.node.state, PutKey("default", "k", b"2"))

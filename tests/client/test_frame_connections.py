@@ -10,7 +10,8 @@ import aiohttp
 import msgspec
 import pytest
 
-from peercron.api_credentials import digest_of, fresh_token
+from peercron.api.credentials import digest_of, fresh_token
+from peercron.api.frames import PATH, RequestFrame, Requests
 from peercron.client import Client
 from peercron.client import frame_connections as client_frames
 from peercron.client.blocking_connection import Answer
@@ -21,10 +22,10 @@ from peercron.client.request_encoding import Request
 from peercron.core.commands import CreateToken, ExpireLease, ReleaseLock, RevokeToken
 from peercron.core.model.tokens import Scope
 from peercron.errors import Busy, ConfigError, LeaseLost, OutcomeUnknown, Refused
-from peercron.http import app, disconnects, lock_waiters
+from peercron.http import app, disconnects
 from peercron.http.app import ROUTES
 from peercron.http.routes import websocket_requests as server_frames
-from peercron.requests_over_websocket import PATH, RequestFrame, Requests
+from peercron.node import lock_waiters
 from tests.client.frame_connections import frames_to, requests_of
 from tests.http.conftest import Site, StartSite
 

@@ -11,6 +11,7 @@ import aiohttp
 import msgspec
 import pytest
 
+from peercron.api.frames import ACCEPTED, RequestFrame, Requests, ResponseFrame, Responses
 from peercron.client import frame_connections
 from peercron.client.connection import AsyncConnection
 from peercron.client.frame_connections import (
@@ -24,7 +25,6 @@ from peercron.client.frame_connections import (
 )
 from peercron.client.request_encoding import Request
 from peercron.errors import OutcomeUnknown, PeercronError, Unreachable
-from peercron.requests_over_websocket import ACCEPTED, RequestFrame, Requests, ResponseFrame, Responses
 from tests.manual_time_loop import run_in_manual_time
 
 NODE = "http://a:1"

@@ -21,8 +21,8 @@ from peercron.client import (
     queues,
     request_encoding,
     session,
-    state,
 )
+from peercron.client import shared_state as state
 
 KIB, MIB = 1 << 10, 1 << 20
 

@@ -21,7 +21,7 @@ from peercron.client.connection import AsyncConnection
 from peercron.client.jobs import Jobs
 from peercron.client.queues import Delivery, Item, Queue
 from peercron.client.request_encoding import as_json, encode_body
-from peercron.client.state import State
+from peercron.client.shared_state import State
 from peercron.testing import LocalCluster
 
 

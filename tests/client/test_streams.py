@@ -15,7 +15,7 @@ from peercron.client.connection import AsyncConnection
 from peercron.client.events import RETRY_S, stream_events
 from peercron.client.jobs import PAGE as JOBS_PAGE
 from peercron.client.jobs import POLL_S, Jobs
-from peercron.client.state import PAGE, Change, Entry, State
+from peercron.client.shared_state import PAGE, Change, Entry, State
 from peercron.errors import Compacted, NoLeader, PeercronError, Unreachable
 from tests.client.scripted_connection import ScriptedConnection
 

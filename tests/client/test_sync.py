@@ -20,7 +20,7 @@ import pytest
 from peercron.client import Client, Delivery, Item, Lock, Queue, SyncClient, SyncLock, SyncQueue
 from peercron.client.jobs import Jobs
 from peercron.client.loop_thread import LoopThread, _cancel_or_undo, iterate
-from peercron.client.state import State
+from peercron.client.shared_state import State
 from peercron.client.sync import SyncDelivery, SyncItem, SyncJobs, SyncState
 from peercron.clock import ManualClock
 from peercron.config.settings import load

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from peercron.consensus.transport import Transport
-from peercron.tls.certificates import NodeCertificates
+from peercron.net.tls.certificates import NodeCertificates
 from peercron.wire.frames import Credentials, secret_key
 from tests.consensus.loopback_transports import HOST, RecordingListener, ScriptedAdmission
+from tests.net.tls.certificate_authority import Authority
 from tests.polling import until
 from tests.reserved_ports import free_port
-from tests.tls.certificate_authority import Authority
 
 KEY = secret_key(b"open sesame")
 

@@ -1,7 +1,7 @@
 """The tables of the state and of the planner have size limits, so they stop growing.
 
 `_small_bounds` lowers the limits, so that a few simulated minutes are enough to reach them.
-`benchmarks/memory_growth.py` uses the real limits.
+`benchmarks/scale/memory_growth.py` uses the real limits.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from benchmarks.memory_growth import SimulatedCluster, grown
+from benchmarks.scale.memory_growth import SimulatedCluster, grown
 from peercron.core import apply
 from peercron.core.apply import ledger, runs
 from peercron.core.planner import planner

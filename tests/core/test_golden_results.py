@@ -18,9 +18,9 @@ from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
 from peercron.core.commands import Command
-from peercron.core.views.state_digest import digest, plain
 from tests.core.cluster_at_limits import BusyCluster, lower_limits
 from tests.core.random_commands import some_command
+from tests.core.state_digest import digest, plain
 from tests.core.test_simulated_cluster import MissingLeader, Play, UnstableNodes
 
 GOLDEN = Path(__file__).parent / "golden"

@@ -31,10 +31,10 @@ from peercron.core.placement import eligibility
 from peercron.core.queries import locks
 from peercron.core.queries.misfire_and_overlap import Admission
 from peercron.core.queries.runs import find_run
-from peercron.core.views.state_digest import digest
 from tests.core.builders import internal_error
 from tests.core.invariants import History
 from tests.core.random_commands import some_command
+from tests.core.state_digest import digest
 
 STEPS = 400
 

@@ -24,9 +24,9 @@ from peercron.core.commands import OpenSession, Proposal, PutKey
 from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Configuration, MemberInfo, Seat
 from peercron.daemon.recovery import SurvivingMember
-from peercron.data_dir import DataDir, cluster_name
 from peercron.errors import DataDirError
-from peercron.state_machine import StateMachine
+from peercron.node.data_dir import DataDir, cluster_name
+from peercron.node.state_machine import StateMachine
 from peercron.wire.codec import pack_proposal
 from peercron.wire.untyped_msgpack import pack
 

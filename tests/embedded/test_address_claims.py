@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.cluster import free_peers
+from benchmarks.support.cluster import free_peers
 from peercron.embedded.address_claims import Place, Places
 
 

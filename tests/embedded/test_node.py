@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 import peercron
-from benchmarks.cluster import free_peers
-from peercron import Client, default_addresses
-from peercron.address import beside
+from benchmarks.support.cluster import free_peers
+from peercron import Client
+from peercron.client import default_addresses
 from peercron.embedded import node as node_module
 from peercron.embedded import node_process
 from peercron.embedded.address_claims import Place, Places
@@ -20,6 +20,7 @@ from peercron.embedded.node import HTTP_OFFSET, _wait_while
 from peercron.embedded.node_for_threads import NodeInThread
 from peercron.embedded.peers import DEFAULT, Peers, read_peers
 from peercron.errors import ConfigError
+from peercron.net.address import beside
 from tests.client.refused_addresses import REFUSING
 from tests.polling import until
 

@@ -15,7 +15,7 @@ import peercron
 from peercron.execution import guardian_connection, guardian_protocol
 from peercron.execution.constants import GUARDIAN_START_S
 from peercron.execution.guardian_connection import GuardianProcess
-from peercron.open_files_limit import SOFT_AT_START
+from peercron.host.open_files_limit import SOFT_AT_START
 from tests.manual_time_loop import call_at_once, run_in_manual_time
 
 READY = b'{"is":"ready","pid":7}\n'

@@ -15,6 +15,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
+from peercron.background import alert_sender, dead_mans_switch, outage_alerts, problem_watcher
 from peercron.clock import ManualClock
 from peercron.config.settings import Settings, load
 from peercron.core.apply import apply
@@ -33,13 +34,12 @@ from peercron.core.model.tokens import KnownTokens
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.core.views import json_rows as views
-from peercron.counters import Counters, Gauges
 from peercron.errors import NoLeader, PeercronError, Refused
 from peercron.http.app import serve
-from peercron.http.background import alert_sender, dead_mans_switch, outage_alerts, problem_watcher
+from peercron.net.tls.certificates import NodeCertificates
 from peercron.node.change_waiters import StateWaiters
 from peercron.node.jobs_from_modules import ModuleResult
-from peercron.tls.certificates import NodeCertificates
+from peercron.telemetry.counters import Counters, Gauges
 from peercron.wire import snapshot
 from peercron.wire.snapshot_parts_reader import Staging
 from tests.core.builders import run_row

@@ -11,14 +11,14 @@ from aiohttp.test_utils import TestServer
 
 from peercron.alerts.mail import MailSettings
 from peercron.alerts.senders import Outbox
+from peercron.background import alert_sender
+from peercron.background.alert_sender import GATHER_MS, PAUSE_MS, RETRY_S_MIN, AlertSender
+from peercron.background.problem_watcher import ProblemWatcher
 from peercron.core.apply import apply
 from peercron.core.commands import ResumeCluster
 from peercron.core.model.runs import AttemptState
 from peercron.core.planner.planner import Planner
 from peercron.errors import Refused
-from peercron.http.background import alert_sender
-from peercron.http.background.alert_sender import GATHER_MS, PAUSE_MS, RETRY_S_MIN, AlertSender
-from peercron.http.background.problem_watcher import ProblemWatcher
 from tests.core.builders import done, finished, only_run
 from tests.http.conftest import Site
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from peercron.api_credentials import ROOT_MS, digest_of, fresh_token, root_credential, run_credential
+from peercron.api.credentials import ROOT_MS, digest_of, fresh_token, root_credential, run_credential
 from peercron.core.commands import CreateToken, PutKey, RevokeToken
 from peercron.core.model.tokens import KnownTokens, Scope, Token, allowed
 from peercron.errors import NoLeader

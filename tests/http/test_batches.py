@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from peercron.api_credentials import digest_of, fresh_token
+from peercron.api.credentials import digest_of, fresh_token
 from peercron.core.commands import CreateToken
 from peercron.core.model.tokens import Scope
 from peercron.errors import Busy, NoLeader, OutcomeUnknown

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator
 import aiohttp
 import pytest
 
+from peercron.api.frames import PATH
 from peercron.http import connection_limits
-from peercron.requests_over_websocket import PATH
 from tests.http.conftest import Site, StartSite
 
 MOST = 8

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from peercron.api_credentials import digest_of, fresh_token, run_credential
+from peercron.api.credentials import digest_of, fresh_token, run_credential
 from peercron.core.commands import CreateToken
 from peercron.core.model.tokens import Scope
 from peercron.errors import ConfigError, LeaseLost, NoLeader, OutcomeUnknown, Refused

@@ -15,6 +15,9 @@ import pytest
 
 from peercron.alerts.mail import NotDelivered
 from peercron.alerts.message import Message
+from peercron.background import output_mailer
+from peercron.background.output_retention import OutputRetention
+from peercron.background.output_sender import LOOK_EVERY_S, RECENT_S, OutputSender, keepers
 from peercron.core.commands import ExpireSession, OpenSession
 from peercron.core.limits import RUNS_KEPT_PER_JOB
 from peercron.core.model.members import Role
@@ -22,9 +25,6 @@ from peercron.core.queries.runs import find_run
 from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX
 from peercron.execution.output import text_tail
 from peercron.execution.process_attempts import file_stem
-from peercron.http.background import output_mailer
-from peercron.http.background.output_retention import OutputRetention
-from peercron.http.background.output_sender import LOOK_EVERY_S, RECENT_S, OutputSender, keepers
 from peercron.http.interfaces import OUTPUT_COPIES
 from tests.core.builders import cluster, done, info
 from tests.http.conftest import NOW_MS, Site, StartSite

@@ -13,7 +13,7 @@ from peercron.client import Client
 from peercron.errors import ConfigError, Refused, Unreachable
 from tests.client.frame_connections import frames_to, requests_of
 from tests.http.conftest import StartSite
-from tests.tls.certificate_authority import Authority
+from tests.net.tls.certificate_authority import Authority
 
 
 @pytest.fixture

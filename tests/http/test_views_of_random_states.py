@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import pytest
 
-from peercron.api_credentials import digest_of, fresh_token
+from peercron.api.credentials import digest_of, fresh_token
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import CreateToken, PutItem

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-PROJECT = "benchmarks.application_django"
+PROJECT = "benchmarks.applications.django_project"
 
 
 def test_the_apps_of_a_django_project_are_loaded_before_its_jobs(tmp_path: Path) -> None:

@@ -18,7 +18,7 @@ from peercron.errors import ConfigError
 from peercron.jobs import Facts, class_loader
 from peercron.jobs.context import payload_value
 from peercron.jobs.job_class import describe_error, name_of, perform
-from peercron.jobspec import read_document, read_job
+from peercron.jobspec.parse import read_document, read_job
 from peercron.jobspec.schema import JOB_KEYS
 
 

@@ -9,7 +9,8 @@ import pytest
 from peercron.core.limits import CHECKS_PER_JOB_MAX
 from peercron.core.model.health_checks import Check, CommandProbe, EndpointProbe, ProcessProbe, UrlProbe
 from peercron.errors import ConfigError
-from peercron.jobspec import read_job, render_job
+from peercron.jobspec.parse import read_job
+from peercron.jobspec.render import render_job
 
 
 def job(*checks: Any) -> dict[str, Any]:

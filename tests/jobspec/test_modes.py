@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from peercron.errors import ConfigError
-from peercron.jobspec import read_job, render_job
+from peercron.jobspec.parse import read_job
+from peercron.jobspec.render import render_job
 
 PLAIN = {"name": "a", "every": "1s", "shell": "true"}
 KEYS_OF_MODES: dict[str, dict[str, Any]] = {

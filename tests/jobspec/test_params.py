@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from peercron.errors import ConfigError
-from peercron.jobspec import read_params
+from peercron.jobspec.params import read_params
 
 PLAIN = st.one_of(st.text(), st.integers(), st.booleans(), st.floats(allow_nan=False, allow_infinity=False))
 

@@ -22,7 +22,7 @@ from peercron.core.model.triggers import (
 from peercron.core.schedule.calendars import left_out
 from peercron.core.validation.jobs import flaw
 from peercron.errors import ConfigError
-from peercron.jobspec import read_document, read_job
+from peercron.jobspec.parse import read_document, read_job
 from peercron.jobspec.schema import JOB_KEYS, PLANNED_KEYS
 from peercron.units import parse_instant_ms
 

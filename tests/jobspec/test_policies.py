@@ -8,7 +8,8 @@ import pytest
 
 from peercron.core.model.policies import Backoff, FlowPolicy, Keep, Mode, Notify, Overlap, Require, Retry, RetryOn
 from peercron.errors import ConfigError
-from peercron.jobspec import read_document, read_job, render_job
+from peercron.jobspec.parse import read_document, read_job
+from peercron.jobspec.render import render_job
 
 PLAIN = {"name": "a", "every": "1s", "shell": "true"}
 

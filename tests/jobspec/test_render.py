@@ -14,8 +14,9 @@ from peercron.core.command_result import Done
 from peercron.core.commands import ApplyJobs, PutJob
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.jobs import Definition
-from peercron.jobs_toml import to_toml
-from peercron.jobspec import read_document, read_job, render_document, render_job
+from peercron.jobspec.jobs_toml import to_toml
+from peercron.jobspec.parse import read_document, read_job
+from peercron.jobspec.render import render_document, render_job
 from tests.http.openapi_check import check_schema
 
 SLOW = settings(max_examples=60, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large])

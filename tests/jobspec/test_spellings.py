@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from peercron.errors import ConfigError
-from peercron.jobspec import read_document, read_job, render_job
+from peercron.jobspec.parse import read_document, read_job
+from peercron.jobspec.render import render_job
 
 PLAIN = {"name": "a", "shell": "true"}
 

@@ -17,7 +17,8 @@ from peercron.core.model.triggers import (
     Trigger,
 )
 from peercron.errors import ConfigError
-from peercron.jobspec import read_job, render_job
+from peercron.jobspec.parse import read_job
+from peercron.jobspec.render import render_job
 
 
 def problems(table: dict[str, Any]) -> dict[str, str]:

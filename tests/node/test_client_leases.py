@@ -15,7 +15,7 @@ from peercron.core.commands import Command, ExpireLease, OpenClient
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, Refused
 from peercron.node import client_leases
 from peercron.node.client_leases import Leases
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
 from tests.core.builders import cluster
 from tests.manual_time_loop import run_in_manual_time
 from tests.polling import until

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from peercron.api_credentials import digest_of, is_token
+from peercron.api.credentials import digest_of, is_token
 from peercron.consensus.log_entry import BATCH, NO_OP, Entry
 from peercron.core.commands import CreateToken
 from peercron.core.model.tokens import KnownTokens, Scope, Token
-from peercron.data_dir import DataDir, Identity
 from peercron.errors import ConfigError
+from peercron.node.data_dir import DataDir, Identity
 from peercron.node.first_token import first_token
 from peercron.wire.untyped_msgpack import pack
 

@@ -15,8 +15,8 @@ from peercron.core.model.health_checks import Check, EndpointProbe, Probe
 from peercron.errors import NoLeader, OutcomeUnknown
 from peercron.node import health_checks
 from peercron.node.health_checks import HealthReporter
+from peercron.node.state_machine import StateMachine
 from peercron.probes.single_probe import Result
-from peercron.state_machine import StateMachine
 from tests.core.builders import NOW, definition, done, info
 from tests.manual_time_loop import run_in_manual_time
 

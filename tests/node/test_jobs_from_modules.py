@@ -15,7 +15,7 @@ from peercron.core.command_result import Done
 from peercron.core.commands import ApplyJobs, Command, PauseJob, PutJob
 from peercron.errors import NoLeader, Refused
 from peercron.execution.interfaces import ImportedModule
-from peercron.jobspec import JobsDocument, read_document, read_job
+from peercron.jobspec.parse import JobsDocument, read_document, read_job
 from peercron.node import jobs_from_modules
 from peercron.node.jobs_from_modules import JobImports, ModuleResult, import_command, skipped_jobs
 from peercron.node.module_import_problems import ImportProblems

@@ -18,9 +18,9 @@ from peercron.core.command_result import Verdict
 from peercron.core.commands import Command, ExpireSession, OpenSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
-from peercron.data_dir import SESSION_STEP, Identity
 from peercron.errors import DataDirError, NoLeader, OutcomeUnknown
 from peercron.node import member_sessions
+from peercron.node.data_dir import SESSION_STEP, Identity
 from peercron.node.member_sessions import NodeSessions
 from tests.node.fake_consensus import driver
 from tests.polling import until

@@ -17,9 +17,9 @@ from peercron.clock import ManualClock
 from peercron.config.settings import load
 from peercron.core.model.members import Role, Seat
 from peercron.core.model.tokens import KnownTokens
-from peercron.data_dir import RETIRED, DataDir
 from peercron.errors import DataDirError, NoLeader
 from peercron.node import node as node_module
+from peercron.node.data_dir import RETIRED, DataDir
 from peercron.node.membership.rejoin import ENDED
 from peercron.node.node import Node
 

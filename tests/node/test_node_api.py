@@ -15,7 +15,6 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands import Once, PutKey
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.tokens import KnownTokens
-from peercron.counters import Gauges
 from peercron.daemon import run
 from peercron.errors import NoLeader
 from peercron.errors import Refused as RefusedError
@@ -23,6 +22,7 @@ from peercron.execution.interfaces import ImportedModule
 from peercron.node.api import ONCE_LEVEL, NodeApi, open_access_warning
 from peercron.node.change_waiters import StateWaiters
 from peercron.node.jobs_from_modules import ModuleResult
+from peercron.telemetry.counters import Gauges
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 AUDIT_LEVEL = 3

@@ -11,10 +11,10 @@ import pytest
 from peercron.clock import ManualClock, SystemClock
 from peercron.config.settings import load
 from peercron.consensus.file_operations import FolderDisk
-from peercron.data_dir import DataDir, Identity
 from peercron.execution.interfaces import ExecutionConfig
 from peercron.history.history_file import Retention
 from peercron.node import injected_dependencies
+from peercron.node.data_dir import DataDir, Identity
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.wire.frames import Credentials, secret_key
 

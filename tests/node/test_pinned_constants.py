@@ -13,7 +13,6 @@ from peercron.node import (
     client_leases,
     cluster_status,
     health_checks,
-    history,
     jobs_from_modules,
     leader_requests,
     member_sessions,
@@ -22,6 +21,7 @@ from peercron.node import (
     proposals,
     reconciler,
 )
+from peercron.node import history_writer as history
 from peercron.node.membership import (
     changes,
     dead_removal,

@@ -19,7 +19,7 @@ from peercron.errors import Busy, OutcomeUnknown
 from peercron.node import planner_loop
 from peercron.node.cluster_clock import ClusterClock
 from peercron.node.planner_loop import PlannerLoop
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
 from tests.core.builders import NOW, cluster, done, put
 from tests.polling import until
 

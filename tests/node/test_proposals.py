@@ -13,9 +13,9 @@ from peercron.consensus.driver import Driver
 from peercron.consensus.proposer import Proposer
 from peercron.core.command_result import Done, Refusal, Refused
 from peercron.core.commands import Once, RunJob
-from peercron.counters import Counters
 from peercron.errors import Busy, NoLeader, OutcomeUnknown
 from peercron.node.proposals import Proposals
+from peercron.telemetry.counters import Counters
 from peercron.wire.codec import unpack_proposal
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.

@@ -18,7 +18,7 @@ from peercron.core.model.triggers import HookTrigger
 from peercron.core.reconciler.attempts import Start, decide
 from peercron.execution.interfaces import AttemptSpec
 from peercron.node.reconciler import Reconciler
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
 from tests.core.builders import NOW, attempt_of, cluster, done, fired, only_run, put
 
 

@@ -22,7 +22,7 @@ from peercron.errors import NoLeader
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
 from peercron.node import reconciler as dispatching
 from peercron.node.reconciler import Reconciler
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
 from tests.core.builders import NOW, cluster, fired, put
 from tests.manual_time_loop import run_in_manual_time
 

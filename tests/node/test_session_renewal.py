@@ -16,10 +16,10 @@ from peercron.config.timeouts import Timers
 from peercron.core.command_result import Verdict
 from peercron.core.commands import Command, ExpireSession
 from peercron.core.model.members import Member, MemberInfo, Role
-from peercron.data_dir import Identity
 from peercron.errors import NoLeader
+from peercron.node.data_dir import Identity
 from peercron.node.member_sessions import NodeSessions
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
 from tests.node.fake_consensus import Driver, driver
 from tests.polling import until
 

@@ -13,7 +13,7 @@ from peercron.consensus.replica import Replica
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import OpenSession, Proposal, PutKey, RunJob
 from peercron.core.model.members import MemberInfo
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
 from peercron.wire.codec import pack_proposal
 from peercron.wire.frames import NONCE_BYTES, Channel, Credentials, secret_key
 from peercron.wire.untyped_msgpack import pack, unpack

@@ -26,7 +26,7 @@ from peercron.config import settings
 from peercron.core import limits
 from peercron.execution import constants as execution_limits
 from peercron.http.app import BODY_BYTES_MAX
-from peercron.jobspec import read_document
+from peercron.jobspec.parse import read_document
 from peercron.jobspec.schema import DOCUMENT_KEYS, JobTable, Table
 from tests.style.docs_pages import PAGES, code_blocks
 from tests.style.project_tools import ROOT

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.key_values import Key
+from peercron.core.model.shared_state import Key
 from peercron.core.queries.runs import entries_of
 from peercron.core.views.json_rows import instant
 from peercron.wire.snapshot import blocks, freeze, read_snapshot

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from benchmarks.cluster import free_peers
+from benchmarks.support.cluster import free_peers
 from tests.system.processes import PEERCRON, Node, wait_for
 
 pytestmark = pytest.mark.xdist_group("nodes")

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.cluster import free_peers
+from benchmarks.support.cluster import free_peers
 from peercron.client import SyncClient
 from peercron.errors import PeercronError
 from tests.reserved_ports import free_ports

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from benchmarks.cluster import free_peers
+from benchmarks.support.cluster import free_peers
 from peercron.client import Connection
 from peercron.errors import PeercronError
 from tests.system.processes import wait_for

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.net.tls.certificate_authority import Authority
 from tests.system.processes import Cluster, cluster_in, wait_for
-from tests.tls.certificate_authority import Authority
 
 SOFT_LIMIT = 512
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from peercron.api_credentials import digest_of, fresh_token
+from peercron.api.credentials import digest_of, fresh_token
 from tests.system.processes import Cluster, Node, cluster_in
 from tests.ui.browser import CHROMIUM, Page, browser
 

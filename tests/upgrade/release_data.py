@@ -20,7 +20,7 @@ from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotStore
 from peercron.core.cluster_state import ClusterState
 from peercron.core.queries.runs import entries_of, recent_runs
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
 from peercron.wire.untyped_msgpack import pack, unpack
 from tests.consensus.replica_harness import Timing
 

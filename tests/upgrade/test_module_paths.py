@@ -9,7 +9,7 @@ import pytest
 #: Module -> one of the names that programs import from it.
 PUBLIC = {
     "peercron.client": "Client",
-    "peercron.client.state": "Entry",
+    "peercron.client.shared_state": "Entry",
     "peercron.client.sync": "SyncClient",
     "peercron.errors": "PeercronError",
     "peercron.examples.file": "replace",

@@ -16,12 +16,12 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
 from peercron.core.commands import OpenSession, Proposal, PutKey
 from peercron.core.model.members import MemberInfo
-from peercron.core.views.state_digest import digest
 from peercron.errors import TooOld
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
 from peercron.wire import codec
 from peercron.wire.untyped_msgpack import pack, unpack
 from tests.consensus.replica_harness import ReplicaHarness, command, voters
+from tests.core.state_digest import digest
 
 OURS = feature_level.LEVEL
 NEXT = feature_level.LEVEL + 1

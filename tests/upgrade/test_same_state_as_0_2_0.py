@@ -17,10 +17,10 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
 from peercron.core.commands import OpenSession, Proposal
 from peercron.core.feature_level import level_of
-from peercron.core.views.state_digest import digest, digest_rows
 from peercron.wire.codec import pack_proposal, unpack_proposal
 from tests.core.builders import NOW, info
 from tests.core.random_commands import some_command
+from tests.core.state_digest import digest, digest_rows
 from tests.upgrade.invalid_commands import INVALID_COMMANDS
 
 (WHEEL,) = (Path(__file__).parent / "releases").glob("peercron-0.2.0-*.whl")

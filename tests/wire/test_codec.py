@@ -17,14 +17,14 @@ from peercron.core.command_result import Verdict
 from peercron.core.feature_level import SINCE, late_fields
 from peercron.core.model.idempotency import Answered
 from peercron.core.model.jobs import Cursor, Job
-from peercron.core.model.key_values import Change, Key
 from peercron.core.model.members import Configuration, Invitation, Member
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState, LedgerEntry, Run
+from peercron.core.model.shared_state import Change, Key
 from peercron.core.model.snapshot_restore import Stage
-from peercron.core.views import state_digest
 from peercron.wire import codec
 from peercron.wire.codec import UnknownRow, from_plain, pack_proposal, to_plain, unpack_proposal
+from tests.core import state_digest
 from tests.wire.format_listing import format_lines
 from tests.wire.random_rows import COMMANDS, DEFINITION, INTEGERS, values
 

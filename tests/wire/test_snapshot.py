@@ -20,10 +20,10 @@ from peercron.core.feature_level import SINCE, level_of
 from peercron.core.model.members import Role
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState
-from peercron.core.views import state_digest
 from peercron.errors import TooOld
 from peercron.wire import snapshot
 from peercron.wire.snapshot import SnapshotUnreadable, blocks, freeze, read_snapshot
+from tests.core import state_digest
 from tests.core.random_commands import some_command
 from tests.sim.simulated_disk import SimDisk
 from tests.wire.random_rows import CALL, COMMANDS, DEFINITION, INFO

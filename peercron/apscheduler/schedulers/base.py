@@ -26,7 +26,7 @@ from peercron.apscheduler.triggers.interval import IntervalTrigger
 from peercron.core.schedule.zones import zone_named
 from peercron.crontab.host_timezone import host_timezone, timezone_of_variable
 from peercron.errors import ConfigError
-from peercron.json_conversion import JsonValue
+from peercron.text.json_conversion import JsonValue
 
 TRIGGERS: Final[Mapping[str, type[BaseTrigger]]] = {
     "cron": CronTrigger,

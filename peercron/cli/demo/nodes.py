@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from peercron import parent_process
 from peercron.client import Connection
 from peercron.errors import PeercronError
+from peercron.host import parent_process
 
 #: Default ports of the first node. The CLI connects to FIRST_HTTP_PORT by default, so commands need no --addr.
 FIRST_PEER_PORT = 7_400

@@ -15,7 +15,7 @@ def since_option(**more: Any) -> Callable[[Command], Command]:
     """Add the option --since. The command gets the time as RFC 3339 in UTC, or None if the option is missing."""
 
     def read(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
-        from peercron.past_instant_parser import past_instant
+        from peercron.text.past_instant_parser import past_instant
 
         try:
             return None if value is None else instant_text(past_instant(value, local_now(), None))

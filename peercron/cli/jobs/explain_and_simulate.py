@@ -143,8 +143,8 @@ def _now_ms() -> int:
 def _state_of_file(file: str, nodes: tuple[str, ...], calendars: tuple[str, ...], now_ms: int) -> Any:
     """Return the state of a new cluster that has the jobs in this file."""
     from peercron.core.views.schedule_simulator import simulated_cluster
-    from peercron.jobs_toml import open_jobs_file
-    from peercron.jobspec import read_document
+    from peercron.jobspec.jobs_toml import open_jobs_file
+    from peercron.jobspec.parse import read_document
 
     jobs = open_jobs_file(file)
     with located_problems(jobs, options_of()):
@@ -161,7 +161,7 @@ def _state_of_file(file: str, nodes: tuple[str, ...], calendars: tuple[str, ...]
 
 def _read_calendar(given: str) -> tuple[str, tuple[str, ...]]:
     """Return the name and the rules of a calendar, from NAME=FILE."""
-    from peercron.calendar_files import parse_rules
+    from peercron.cli.calendars.files import parse_rules
 
     name, path = name_and_value(given, "--calendar", "NAME=FILE")
     try:

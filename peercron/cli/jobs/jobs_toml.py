@@ -17,7 +17,7 @@ from peercron.errors import ConfigError, OutcomeUnknown, Unreachable
 from peercron.units import counted
 
 if TYPE_CHECKING:
-    from peercron.jobs_toml import JobsFile
+    from peercron.jobspec.jobs_toml import JobsFile
 
 #: Even a busy node checks and applies jobs at this rate. A request's timeout grows by 1/JOBS_PER_SECOND s for each job.
 JOBS_PER_SECOND = 200
@@ -41,7 +41,7 @@ def located_problems(file: JobsFile, options: Options) -> Iterator[None]:
     except ConfigError as error:
         if options.output in ("json", "jsonl"):
             raise
-        from peercron.jobs_toml_problem_locations import located
+        from peercron.jobspec.problem_locations import located
 
         raise located(error, file) from None
 
@@ -78,7 +78,7 @@ def _send(options: Options, path: str, document: dict[str, Any], *, prune: bool,
 @common()
 def apply(file: str, prune: bool, dry_run: bool) -> None:
     """Create or update all jobs of a file. If one of them is invalid, nothing changes."""
-    from peercron.jobs_toml import open_jobs_file
+    from peercron.jobspec.jobs_toml import open_jobs_file
 
     options = options_of()
     jobs = open_jobs_file(file)
@@ -103,7 +103,7 @@ def apply(file: str, prune: bool, dry_run: bool) -> None:
 @common()
 def plan(file: str, prune: bool, detailed_exitcode: bool) -> int:
     """Show what `apply` would change. Changes nothing."""
-    from peercron.jobs_toml import open_jobs_file
+    from peercron.jobspec.jobs_toml import open_jobs_file
 
     options = options_of()
     jobs = open_jobs_file(file)
@@ -145,7 +145,7 @@ def _print_schedule(change: dict[str, Any]) -> None:
 
 def _value_text(value: object) -> str:
     """Format a value in the syntax of jobs.toml, except that a string gets no quotes and None becomes a dash."""
-    from peercron.jobs_toml import value_to_toml
+    from peercron.jobspec.jobs_toml import value_to_toml
 
     return "–" if value is None else value if isinstance(value, str) else value_to_toml(value)
 

@@ -41,7 +41,6 @@ from peercron.core.apply.idempotency import answer_once
 from peercron.core.apply.incoming_payloads import stage_payload
 from peercron.core.apply.job_file_uploads import adopt_jobs, stage_jobs
 from peercron.core.apply.jobs import apply_jobs, delete_job, pause_job, put_job, resume_job, run_job
-from peercron.core.apply.key_values import delete_key, incr_key, put_key
 from peercron.core.apply.leases import close_client, expire_lease, open_client
 from peercron.core.apply.locks import acquire_lock, grant_lock, release_lock, remove_waiter
 from peercron.core.apply.member_sessions import expire_session, open_session
@@ -53,6 +52,7 @@ from peercron.core.apply.pools import delete_pool, set_pool
 from peercron.core.apply.queue_deliveries import ack_items, extend_delivery, nack_items, receive_items
 from peercron.core.apply.queue_item_runs import take_item
 from peercron.core.apply.runs import cancel_run
+from peercron.core.apply.shared_state import delete_key, incr_key, put_key
 from peercron.core.apply.slice_mode import arrange_slices, record_slices
 from peercron.core.apply.snapshot_restore import (
     abandon_restore,

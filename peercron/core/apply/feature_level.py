@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from peercron.core.apply.key_value_history import LEVEL as CHANGES_LEVEL
-from peercron.core.apply.key_value_history import forget_changes
+from peercron.core.apply.shared_state_history import LEVEL as CHANGES_LEVEL
+from peercron.core.apply.shared_state_history import forget_changes
 from peercron.core.cluster_state import ClusterState
 
 

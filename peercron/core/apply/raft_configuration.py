@@ -9,8 +9,8 @@ from peercron.core.apply import slice_mode
 from peercron.core.apply.alerts.problems import forget_node
 from peercron.core.apply.feature_level import raise_level
 from peercron.core.apply.health_results import drop_results_about
-from peercron.core.apply.key_value_history import forget_changes
 from peercron.core.apply.node_capacity_queues import renew_room_queues
+from peercron.core.apply.shared_state_history import forget_changes
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FORMER_NAMES_KEPT, GENERATION_MAX, GENERATION_SHIFT, REMOVED_KEPT
 from peercron.core.model.members import Configuration, Seat

@@ -36,7 +36,6 @@ from peercron.core.commands.jobs import (
     ResumeJob,
     StageJobs,
 )
-from peercron.core.commands.key_values import DeleteKey, IncrKey, PutKey
 from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
 from peercron.core.commands.locks import AcquireLock, ForsakeLock, GrantLock, ReleaseLock
 from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession, Uninvite
@@ -66,6 +65,7 @@ from peercron.core.commands.runs import (
     RetryFlow,
     RunJob,
 )
+from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
 from peercron.core.commands.tokens import CreateToken, RevokeToken

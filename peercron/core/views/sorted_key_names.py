@@ -12,7 +12,7 @@ from heapq import merge
 from itertools import islice, takewhile
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.key_values import Key, KeyOrder
+from peercron.core.model.shared_state import Key, KeyOrder
 
 #: Number of names that are sorted in one step, which takes some milliseconds.
 SORTED_AT_ONCE = 20_000

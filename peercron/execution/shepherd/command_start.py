@@ -13,7 +13,6 @@ import signal
 from functools import cache
 from typing import NamedTuple, NoReturn
 
-from peercron.exec_errors import explain_exec_error, explain_shell_failure
 from peercron.execution import linux
 from peercron.execution.attempt_records import MARK_VARIABLE
 from peercron.execution.constants import REASON_CHARS_MAX
@@ -21,6 +20,7 @@ from peercron.execution.cpu_time_slice import DEFAULT_NS, set_time_slice
 from peercron.execution.guardian_protocol import Launch
 from peercron.execution.shepherd.environment import Unresolved, base_environment, inherited_variables, resolve
 from peercron.execution.shepherd.guardian_context import GuardianContext
+from peercron.host.exec_errors import explain_exec_error, explain_shell_failure
 
 #: Exit codes that mean that the command did not start. A shell uses the same ones.
 NOT_FOUND = 127

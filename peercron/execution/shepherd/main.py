@@ -17,7 +17,7 @@ from peercron.execution.death_signal import DeathSignal
 from peercron.execution.guardian_protocol import Launch
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.shepherd import Shepherd, ShepherdContext
-from peercron.open_files_limit import set_soft_limit
+from peercron.host.open_files_limit import set_soft_limit
 
 
 def run_shepherd(

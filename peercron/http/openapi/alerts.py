@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from peercron.api.field_types import Count, DurationOrSeconds, Instant, JsonObject
 from peercron.core.model.alerts import ChannelKind, ProblemKind
-from peercron.http.openapi.field_types import Count, DurationOrSeconds, Instant, JsonObject
 from peercron.http.openapi.operation import Operation
 
 

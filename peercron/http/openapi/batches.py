@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-from peercron.http.openapi.field_types import JsonObject
+from peercron.api.field_types import JsonObject
 from peercron.http.openapi.operation import Content, Operation
 from peercron.http.routes.batches import OPERATIONS_MAX, BatchedRequest, BatchedResponse
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from peercron.http.openapi.field_types import Count, ExpiresIn, JsonObject, LeaseDuration, Number
+from peercron.api.field_types import Count, ExpiresIn, JsonObject, LeaseDuration, Number
 from peercron.http.openapi.operation import Operation, optional
 from peercron.http.openapi.parameters import text
 

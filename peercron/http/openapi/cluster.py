@@ -6,8 +6,8 @@ from typing import Final, Literal
 
 from msgspec import UNSET, UnsetType
 
+from peercron.api.field_types import Count, JsonObject
 from peercron.core.model.tokens import Scope
-from peercron.http.openapi.field_types import Count, JsonObject
 from peercron.http.openapi.members import MemberView
 from peercron.http.openapi.operation import ANYTHING, JSON, TEXT, Content, Operation
 from peercron.http.openapi.parameters import choice, flag

@@ -7,8 +7,8 @@ from typing import Annotated, Any, Final
 
 from msgspec import UNSET, Meta, UnsetType
 
+from peercron.api.field_types import Count, JsonObject
 from peercron.http.errors import STATUS
-from peercron.http.openapi.field_types import Count, JsonObject
 from peercron.http.openapi.operation import Operation, content_of
 from peercron.http.request_parameters import Route
 

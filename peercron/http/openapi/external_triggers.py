@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, Literal
 
-from peercron.http.openapi.field_types import Count, JsonObject, Key
+from peercron.api.field_types import Count, JsonObject, Key
 from peercron.http.openapi.jobs import RunBody
 from peercron.http.openapi.operation import JSON, Content, Operation, optional
 from peercron.http.openapi.parameters import OF_JOB

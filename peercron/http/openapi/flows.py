@@ -7,8 +7,8 @@ from typing import Any, Final
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from peercron.api.field_types import Count, Instant, JsonObject, Key
 from peercron.core.views.flows import FlowState, StepState
-from peercron.http.openapi.field_types import Count, Instant, JsonObject, Key
 from peercron.http.openapi.operation import Operation, optional
 from peercron.http.openapi.parameters import INSTANT, integer, text
 

@@ -7,9 +7,9 @@ from typing import Any, Final, Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from peercron.api.field_types import Count, Instant, JsonObject, Key
 from peercron.core.model.runs import RunState
 from peercron.history.limits import ROWS_PER_COPY_MAX
-from peercron.http.openapi.field_types import Count, Instant, JsonObject, Key
 from peercron.http.openapi.operation import Operation
 from peercron.http.openapi.parameters import INSTANT, OF_JOB, integer, text
 from peercron.http.routes.weekly_statistics import DAYS, DAYS_MAX

@@ -7,8 +7,8 @@ from functools import partial
 from itertools import combinations
 from typing import Any, Final
 
+from peercron.api.field_types import DURATION, IN_NAMESPACE, JOB_NAME, NAME
 from peercron.core import limits
-from peercron.http.openapi.field_types import DURATION, IN_NAMESPACE, JOB_NAME, NAME
 from peercron.jobspec.task_kinds import METHODS
 
 Schema = dict[str, Any]

@@ -7,10 +7,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
-from peercron.core.limits import LEDGER_KEPT_PER_JOB, LIVE_RUNS_PER_JOB_MAX
-from peercron.core.model.policies import Mode
-from peercron.core.model.runs import RunState
-from peercron.http.openapi.field_types import (
+from peercron.api.field_types import (
     Count,
     DurationOrSeconds,
     InputInstant,
@@ -20,6 +17,9 @@ from peercron.http.openapi.field_types import (
     Number,
     Params,
 )
+from peercron.core.limits import LEDGER_KEPT_PER_JOB, LIVE_RUNS_PER_JOB_MAX
+from peercron.core.model.policies import Mode
+from peercron.core.model.runs import RunState
 from peercron.http.openapi.operation import JSON, Content, Operation, optional
 from peercron.http.openapi.parameters import INSTANT, OF_JOB, integer
 from peercron.http.openapi.runs import ASKED, RunList

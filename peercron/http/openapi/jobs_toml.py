@@ -7,7 +7,7 @@ from typing import Any, Final, Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from peercron.http.openapi.field_types import Count, JsonObject, Key
+from peercron.api.field_types import Count, JsonObject, Key
 from peercron.http.openapi.operation import JSON, TEXT, Content, Operation
 from peercron.http.openapi.parameters import choice, text
 from peercron.http.routes.jobs_toml import TOML

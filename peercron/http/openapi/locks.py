@@ -6,9 +6,7 @@ from typing import Annotated, Final
 
 from msgspec import UNSET, Meta, UnsetType
 
-from peercron.core.limits import LOCK_DELAY_MS_MAX, OWNER_LENGTH_MAX, PERMITS_MAX
-from peercron.core.model.locks import LockKind
-from peercron.http.openapi.field_types import (
+from peercron.api.field_types import (
     IN_NAMESPACE,
     PRINTABLE,
     Count,
@@ -21,6 +19,8 @@ from peercron.http.openapi.field_types import (
     LeaseDuration,
     Number,
 )
+from peercron.core.limits import LOCK_DELAY_MS_MAX, OWNER_LENGTH_MAX, PERMITS_MAX
+from peercron.core.model.locks import LockKind
 from peercron.http.openapi.operation import Content, Operation
 from peercron.http.openapi.parameters import integer, text
 from peercron.http.routes.locks import LOCKS_LISTED, LOCKS_LISTED_MAX

@@ -6,8 +6,8 @@ from typing import Annotated, Final, Literal
 
 from msgspec import UNSET, Meta, UnsetType
 
+from peercron.api.field_types import NAME, Count, Instant, JsonObject
 from peercron.core.model.members import Role
-from peercron.http.openapi.field_types import NAME, Count, Instant, JsonObject
 from peercron.http.openapi.operation import Operation, optional
 from peercron.http.openapi.parameters import text
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from peercron.http.openapi.field_types import Count, JsonObject
+from peercron.api.field_types import Count, JsonObject
 from peercron.http.openapi.operation import Operation, optional
 
 

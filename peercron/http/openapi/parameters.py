@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any, Final
 
+from peercron.api.field_types import DURATION, JOB_NAME, NAME
+from peercron.api.field_types import INSTANT as AN_INSTANT
 from peercron.core.limits import KEY_BYTES_MAX
 from peercron.http.commit import IDEMPOTENCY_KEY_MAX
-from peercron.http.openapi.field_types import DURATION, JOB_NAME, NAME
-from peercron.http.openapi.field_types import INSTANT as AN_INSTANT
 
 Schema = dict[str, Any]
 

@@ -6,9 +6,9 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
+from peercron.api.field_types import DATE, MONTH_DAY, Count, JsonObject
 from peercron.core.limits import CALENDAR_RULES_MAX, POOL_SIZE_MAX
 from peercron.core.schedule.calendars import WEEKDAYS
-from peercron.http.openapi.field_types import DATE, MONTH_DAY, Count, JsonObject
 from peercron.http.openapi.operation import Operation
 
 _Size = Annotated[int, Meta(ge=0, le=POOL_SIZE_MAX, description="0: nothing runs")]

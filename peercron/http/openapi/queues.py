@@ -7,8 +7,7 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import UNSET, Meta, UnsetType
 
-from peercron.core.limits import ATTEMPTS_PER_ITEM, ATTEMPTS_PER_ITEM_MAX, PRIORITY_MAX, RECEIVED_MAX, REPLAYED_MAX
-from peercron.http.openapi.field_types import (
+from peercron.api.field_types import (
     NAME,
     Base64,
     Count,
@@ -21,6 +20,7 @@ from peercron.http.openapi.field_types import (
     LeaseDuration,
     Number,
 )
+from peercron.core.limits import ATTEMPTS_PER_ITEM, ATTEMPTS_PER_ITEM_MAX, PRIORITY_MAX, RECEIVED_MAX, REPLAYED_MAX
 from peercron.http.openapi.operation import Content, Operation, optional
 from peercron.http.openapi.parameters import integer, text
 from peercron.http.routes.queues import ITEMS_LISTED, ITEMS_LISTED_MAX, QUEUES_LISTED

@@ -6,9 +6,9 @@ from typing import Any, Final
 
 from msgspec import UNSET, UnsetType
 
+from peercron.api.field_types import Count, Instant, JsonObject, Key, Number
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
-from peercron.http.openapi.field_types import Count, Instant, JsonObject, Key, Number
 from peercron.http.openapi.operation import ANYTHING, TEXT, Content, Operation, optional
 from peercron.http.openapi.parameters import flag, integer, text
 

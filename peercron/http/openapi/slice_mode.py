@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from peercron.api.field_types import Instant, JsonObject, Key
 from peercron.core.model.runs import RunState
-from peercron.http.openapi.field_types import Instant, JsonObject, Key
 from peercron.http.openapi.operation import Operation
 
 

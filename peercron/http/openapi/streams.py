@@ -7,8 +7,8 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
+from peercron.api.field_types import Base64, Count, Instant, JsonObject, Number
 from peercron.core.model.event_log import KINDS
-from peercron.http.openapi.field_types import Base64, Count, Instant, JsonObject, Number
 from peercron.http.openapi.operation import JSON
 from peercron.http.routes.events import LEADER
 

@@ -6,9 +6,9 @@ from typing import Annotated, Final
 
 from msgspec import UNSET, Meta, UnsetType
 
-from peercron.api_credentials import TOKEN_PATTERN
+from peercron.api.credentials import TOKEN_PATTERN
+from peercron.api.field_types import DURATION, NAME, Instant, JsonObject
 from peercron.core.model.tokens import DIGEST_BYTES, Scope
-from peercron.http.openapi.field_types import DURATION, NAME, Instant, JsonObject
 from peercron.http.openapi.operation import Operation
 from peercron.http.openapi.parameters import flag
 

@@ -11,6 +11,8 @@ from aiohttp import web
 from peercron.alerts.mail import invalid_address
 from peercron.alerts.message import example
 from peercron.alerts.senders import NotSent, send
+from peercron.background.alert_sender import outbox_of
+from peercron.background.outage_alerts import OUTAGE_ALERTS
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import DeleteChannel, RouteAlerts, SetChannel, SilenceAlerts
 from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, Problem, ProblemKind
@@ -19,8 +21,6 @@ from peercron.core.reasons import words
 from peercron.core.schedule.zones import similar_zone, zone_named
 from peercron.core.views.json_rows import instant
 from peercron.errors import Refused
-from peercron.http.background.alert_sender import outbox_of
-from peercron.http.background.outage_alerts import OUTAGE_ALERTS
 from peercron.http.body_fields import read_fields
 from peercron.http.commit import commit
 from peercron.http.interfaces import CLOCK, node_of

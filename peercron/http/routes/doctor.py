@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from peercron.background.output_sender import OUTPUT_MAILER
 from peercron.core.doctor.alerts import of_channels, of_missing_channels, of_problems
 from peercron.core.doctor.finding import Finding, Severity
 from peercron.core.doctor.flows import of_flows
@@ -16,13 +17,13 @@ from peercron.core.doctor.members import of_cluster, of_members
 from peercron.core.doctor.queues_and_locks import of_lock, of_queues
 from peercron.core.model.tokens import Scope
 from peercron.core.schedule.zones import TZDATA_VERSION
-from peercron.http.background.output_sender import OUTPUT_MAILER
-from peercron.http.certificate_findings import certificate_findings
+from peercron.doctor.certificates import certificate_findings
+from peercron.doctor.node import node_findings
 from peercron.http.errors import BadRequest
-from peercron.http.interfaces import CERTIFICATES, CLOCK, NodePort, node_of
-from peercron.http.node_findings import node_findings
+from peercron.http.interfaces import CERTIFICATES, CLOCK, node_of
 from peercron.http.request_parameters import Route
 from peercron.http.response import iterate_cooperatively, json_response
+from peercron.node.port import NodePort
 
 #: Maximum number of listed findings of one check. If there are more, one additional finding says how many more.
 FINDINGS_PER_CHECK: Final = 20

@@ -23,7 +23,7 @@ from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state
 from peercron.http.response import json_response
 from peercron.http.routes.jobs import JOB, job_key
-from peercron.past_instant_parser import past_instant
+from peercron.text.past_instant_parser import past_instant
 
 #: Latest year that a request may name. Python's dates end in 9999, and one spare year is needed: the next slot, or the
 #: same instant in another time zone, can fall into the following year.

@@ -8,6 +8,8 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from peercron.background.activity_report import report_since
+from peercron.background.history_copier import ALWAYS_MS, copy_page
 from peercron.config.fields import nearest
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.history_rows import HistoryRow, Incident
@@ -27,8 +29,6 @@ from peercron.history.queries import (
     newest_runs,
     oldest_runs,
 )
-from peercron.http.activity_report import report_since
-from peercron.http.background.history_copier import ALWAYS_MS, copy_page
 from peercron.http.errors import BadRequest
 from peercron.http.history_queries import missing, now_ms, query_since_ms
 from peercron.http.interfaces import node_of

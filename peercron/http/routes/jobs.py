@@ -54,7 +54,9 @@ from peercron.http.response import (
     list_cooperatively,
     revision_etag,
 )
-from peercron.jobspec import JobSpec, read_job, read_params, render_job
+from peercron.jobspec.params import read_params
+from peercron.jobspec.parse import JobSpec, read_job
+from peercron.jobspec.render import render_job
 
 #: Path of one job. A name cannot contain a colon, because a colon begins an action such as `:run`.
 JOB = "/v1/jobs/{name:[^/:]+}"

@@ -33,10 +33,11 @@ from peercron.http.request_parameters import (
 )
 from peercron.http.response import encoded, iterate_cooperatively, json_response, list_cooperatively
 from peercron.http.routes.jobs import find_job
-from peercron.jobs_toml import open_jobs_file, parse_jobs, to_toml
-from peercron.jobs_toml_problem_locations import located
-from peercron.jobspec import JobsDocument, JobSpec, document_steps, read_document, render_head, render_job
-from peercron.text_decoding import TextError, decode_text
+from peercron.jobspec.jobs_toml import open_jobs_file, parse_jobs, to_toml
+from peercron.jobspec.parse import JobsDocument, JobSpec, document_steps, read_document
+from peercron.jobspec.problem_locations import located
+from peercron.jobspec.render import render_head, render_job
+from peercron.text.decoding import TextError, decode_text
 
 TOML = "application/toml"
 #: Largest job file. The usual limit for bodies, `app.BODY_BYTES_MAX`, is lower.

@@ -21,8 +21,7 @@ from peercron.errors import Refused
 from peercron.http.auth import authenticate_attempt, caller_of
 from peercron.http.body_fields import read_fields
 from peercron.http.commit import idempotency_key, once_of, propose
-from peercron.http.interfaces import NodePort, node_of
-from peercron.http.lock_waiters import LockRequest, acquire_lock
+from peercron.http.interfaces import node_of
 from peercron.http.pagination import page_of_names
 from peercron.http.request_parameters import (
     BLOCKING_PARAMETERS,
@@ -37,6 +36,8 @@ from peercron.http.request_parameters import (
 )
 from peercron.http.response import WAIT_MS_MAX, blocking_response, json_response, list_cooperatively
 from peercron.http.subrequests import InnerRequest
+from peercron.node.lock_waiters import LockRequest, acquire_lock
+from peercron.node.port import NodePort
 
 TTL_MS = 30_000
 LOCKS_LISTED = 1_000

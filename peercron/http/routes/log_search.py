@@ -21,11 +21,12 @@ from peercron.core.views.json_rows import instant
 from peercron.execution.output_search import Match, find_text
 from peercron.http.errors import BadRequest
 from peercron.http.history_queries import query_since_ms
-from peercron.http.interfaces import CERTIFICATES, NodePort, node_of
+from peercron.http.interfaces import CERTIFICATES, node_of
 from peercron.http.outgoing_session import PEERS, url_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_integer
 from peercron.http.response import json_response
 from peercron.http.routes.run_logs import FORWARDED
+from peercron.node.port import NodePort
 
 #: How long another node may take to search its outputs.
 NODE_S: Final = 10.0

@@ -7,7 +7,6 @@ from typing import Any
 
 from aiohttp import web
 
-from peercron.address import NAME_PATTERN, is_unspecified, join_address, split_address
 from peercron.config.settings import Settings
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import DrainMember, Invite, Uninvite
@@ -18,9 +17,11 @@ from peercron.core.views import json_rows
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.http.body_fields import BodyFields, read_fields
 from peercron.http.commit import commit, record_change
-from peercron.http.interfaces import NodePort, node_of
+from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import BLOCKING_PARAMETERS, TIMEOUT_S, Route, fresh_state
 from peercron.http.response import blocking_response, json_response
+from peercron.net.address import NAME_PATTERN, is_unspecified, join_address, split_address
+from peercron.node.port import NodePort
 
 #: Maximum number of addresses after --join in the command that starts a new node. One reachable address is enough.
 JOIN_ADDRESSES_MAX = 3

@@ -15,12 +15,13 @@ from peercron.core.model.tokens import Scope
 from peercron.errors import ConfigError, Problem
 from peercron.http.body_fields import read_fields
 from peercron.http.commit import record_change
-from peercron.http.interfaces import CERTIFICATES, NodePort, node_of
+from peercron.http.interfaces import CERTIFICATES, node_of
 from peercron.http.outgoing_session import PEERS, url_of
 from peercron.http.request_parameters import Route, fresh_state
 from peercron.http.response import json_response
 from peercron.http.routes.members import require_member
 from peercron.http.routes.run_logs import FORWARDED
+from peercron.node.port import NodePort
 
 PATH: Final = "/v1/modules:reload"
 #: How long a node may take to import its modules and to apply their jobs.

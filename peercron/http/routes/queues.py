@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
+from peercron.api.field_types import JSON_INTEGER_MAX
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import (
     AckItems,
@@ -31,11 +32,10 @@ from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import words
 from peercron.core.views import json_rows
 from peercron.errors import ConfigError, Problem, Refused
-from peercron.http.body_fields import JSON_INTEGER_MAX, BodyFields, as_integer, read_fields
+from peercron.http.body_fields import BodyFields, as_integer, read_fields
 from peercron.http.commit import commit, was_committed_before
 from peercron.http.interfaces import node_of
 from peercron.http.pagination import page_of_names
-from peercron.http.queue_waiters import receive_items
 from peercron.http.request_parameters import (
     BLOCKING_PARAMETERS,
     READ_PARAMETERS,
@@ -53,6 +53,7 @@ from peercron.http.response import (
     list_cooperatively,
     revision_etag,
 )
+from peercron.node.queue_waiters import receive_items
 from peercron.units import format_duration
 
 QUEUES_LISTED = 1_000

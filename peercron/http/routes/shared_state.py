@@ -8,18 +8,17 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
-from peercron.core.apply.key_value_history import LEVEL
+from peercron.core.apply.shared_state_history import LEVEL
 from peercron.core.command_result import Done
 from peercron.core.commands import DeleteKey, IncrKey, PutKey
 from peercron.core.limits import LEASE_FORM, LEASE_MS_MAX, LEASE_MS_MIN, NUMBER_MAX
-from peercron.core.model.key_values import Key
+from peercron.core.model.shared_state import Key
 from peercron.core.model.tokens import Scope
 from peercron.core.views.sorted_key_names import names_after, sort_keys
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.http.body_fields import json_body, read_fields
 from peercron.http.commit import commit
 from peercron.http.interfaces import node_of
-from peercron.http.key_watch import is_watch, next_changes, watch
 from peercron.http.pagination import page_of_sorted
 from peercron.http.request_parameters import (
     BLOCKING_PARAMETERS,
@@ -32,6 +31,7 @@ from peercron.http.request_parameters import (
 )
 from peercron.http.response import blocking_response, iterate_cooperatively, json_response, revision_etag
 from peercron.http.shared_state_feed import is_json, value_view
+from peercron.http.shared_state_watch import is_watch, next_changes, watch
 from peercron.units import parse_duration_ms
 
 

@@ -15,10 +15,11 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.tokens import Scope
 from peercron.errors import Busy
 from peercron.http.auth import caller_of
-from peercron.http.interfaces import CLOCK, NodePort, node_of
+from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_flag
 from peercron.http.response import json_response
-from peercron.http.snapshot_restore import receive_snapshot, restore_snapshot
+from peercron.node.port import NodePort
+from peercron.node.snapshot_restore import receive_snapshot, restore_snapshot
 from peercron.units import counted
 from peercron.version import __version__
 from peercron.wire.snapshot_file import Header, SnapshotFileWriter

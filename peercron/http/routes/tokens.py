@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from peercron.api_credentials import digest_of, fresh_token, is_token
+from peercron.api.credentials import digest_of, fresh_token, is_token
 from peercron.core.commands import CreateToken, RevokeToken
 from peercron.core.limits import TOKEN_MS_MAX
 from peercron.core.model.tokens import DIGEST_BYTES, Scope, Token

@@ -9,6 +9,17 @@ from typing import Final
 import msgspec
 from aiohttp import WSCloseCode, web
 
+from peercron.api.frames import (
+    ACCEPTED,
+    MESSAGE_BYTES_MAX,
+    PATH,
+    PENDING_BYTES_MAX,
+    PENDING_MAX,
+    RequestFrame,
+    Requests,
+    ResponseFrame,
+    Responses,
+)
 from peercron.core.commands import PutKey, ReleaseLock
 from peercron.core.model.tokens import Scope
 from peercron.errors import Busy, NoLeader, PeercronError
@@ -25,17 +36,6 @@ from peercron.http.write_fast_path import (
     frame_of,
     lock_to_acquire,
     may_write,
-)
-from peercron.requests_over_websocket import (
-    ACCEPTED,
-    MESSAGE_BYTES_MAX,
-    PATH,
-    PENDING_BYTES_MAX,
-    PENDING_MAX,
-    RequestFrame,
-    Requests,
-    ResponseFrame,
-    Responses,
 )
 
 #: Interval between two pings. The server disconnects a client that does not answer a ping within half of this time.

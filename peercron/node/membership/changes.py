@@ -8,13 +8,13 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final
 
-from peercron.address import NAME_PATTERN, default_name, is_unspecified, join_address, split_address
 from peercron.consensus.configurations import objection
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import ADDRESS_LENGTH_MAX
 from peercron.core.model.members import VOTING, Configuration, Role, Seat
 from peercron.errors import NoLeader, Refused
+from peercron.net.address import NAME_PATTERN, default_name, is_unspecified, join_address, split_address
 from peercron.node.leader_requests import LeaderRequests
 from peercron.units import counted
 

@@ -9,7 +9,7 @@ from peercron.clock import Clock
 from peercron.config.settings import Settings
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
-from peercron.data_dir import Identity
+from peercron.node.data_dir import Identity
 from peercron.node.leader_requests import LeaderRequests
 from peercron.node.membership.changes import MembershipChanges
 from peercron.node.membership.dead_removal import DeadMemberRemoval

@@ -7,12 +7,12 @@ import os
 from collections.abc import Mapping
 from typing import Any, Final
 
-from peercron.address import split_address
 from peercron.consensus.tcp_connect import connect
 from peercron.consensus.transport import DIAL_TIMEOUT_S
 from peercron.errors import PeerRejected
-from peercron.tls.certificates import NodeCertificates
-from peercron.tls.handshake_errors import tls_errors
+from peercron.net.address import split_address
+from peercron.net.tls.certificates import NodeCertificates
+from peercron.net.tls.handshake_errors import tls_errors
 from peercron.wire.frames import NONCE_BYTES, OTHER_SECRET, Channel, Credentials
 from peercron.wire.untyped_msgpack import pack, unpack
 

@@ -7,13 +7,13 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Protocol
 
-from peercron.address import split_address
 from peercron.config.settings import Settings
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Role, Seat
-from peercron.data_dir import Identity, cluster_name, is_of_copy
 from peercron.errors import ProposalError, Refused
+from peercron.net.address import split_address
+from peercron.node.data_dir import Identity, cluster_name, is_of_copy
 from peercron.node.leader_requests import LeaderRequests
 from peercron.wire.frames import Claim
 

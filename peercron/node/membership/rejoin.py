@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import Final
 
 from peercron.config.settings import Settings
-from peercron.data_dir import DataDir
 from peercron.errors import DataDirError
+from peercron.node.data_dir import DataDir
 from peercron.node.injected_dependencies import NodeDependencies
 
 log = logging.getLogger(__name__)

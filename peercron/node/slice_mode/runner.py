@@ -27,7 +27,7 @@ from peercron.node.proposals import Submit
 from peercron.node.slice_mode.journal import SliceJournal
 from peercron.node.slice_mode.json_view import job_view
 from peercron.node.slice_mode.reporter import SliceReporter
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
 
 log = logging.getLogger(__name__)
 

@@ -3,9 +3,9 @@ from __future__ import annotations
 from peercron.core.commands import ExpireSession
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import AttemptState
-from peercron.core.views.state_digest import digest
 from peercron.wire import snapshot
 from tests.core.builders import NOW, cluster, done, finished, fired, only_run, put
+from tests.core.state_digest import digest
 
 
 def test_collecting_the_history_changes_no_replicated_data() -> None:

@@ -11,7 +11,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict
 from peercron.core.commands import IncrKey, Once, Proposal, PutKey
 from peercron.core.limits import NAME_LENGTH_MAX
-from peercron.core.model.key_values import Key
+from peercron.core.model.shared_state import Key
 from tests.core.builders import NOW, cluster, code
 
 REQUEST = Once("abc", b"12345678")

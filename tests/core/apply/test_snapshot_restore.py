@@ -40,10 +40,10 @@ from peercron.core.limits import (
 )
 from peercron.core.model.alerts import OF_JOBS
 from peercron.core.model.flows import FlowGraph
-from peercron.core.model.key_values import KeyOrder
 from peercron.core.model.members import MemberInfo
 from peercron.core.model.policies import Guarantee, Overlap
 from peercron.core.model.runs import LIVE_RUN_STATES, AttemptState, RunState
+from peercron.core.model.shared_state import KeyOrder
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.reasons import coded

@@ -11,9 +11,9 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import DeleteJob, ExpireSession, PauseCluster, PauseJob, PutJob, ResumeCluster, RunJob
 from peercron.core.feature_level import default_of, late_fields
 from peercron.core.model.incoming_payloads import Payload
-from peercron.core.model.key_values import Key
 from peercron.core.model.policies import Mode, Overlap, Retry
 from peercron.core.model.runs import AttemptState, Run, RunState, Shard
+from peercron.core.model.shared_state import Key
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.views.json_rows import (
@@ -25,7 +25,6 @@ from peercron.core.views.json_rows import (
     member_view,
     run_view,
 )
-from peercron.core.views.state_digest import digest, digest_rows, plain
 from tests.core.builders import (
     NOW,
     SECOND,
@@ -44,6 +43,7 @@ from tests.core.builders import (
     started,
 )
 from tests.core.random_commands import some_command
+from tests.core.state_digest import digest, digest_rows, plain
 
 SLOT = NOW + SECOND
 

@@ -13,10 +13,10 @@ from peercron.core.commands import CreateToken
 from peercron.core.limits import CLOCK_BOUND_MS
 from peercron.core.model.tokens import Scope
 from peercron.core.schedule.zones import TZDATA_VERSION
-from peercron.counters import Gauges
-from peercron.http import node_findings
-from peercron.http.node_findings import node_findings as findings_of
+from peercron.doctor import node as node_findings
+from peercron.doctor.node import node_findings as findings_of
 from peercron.http.routes.doctor import FINDINGS_PER_CHECK
+from peercron.telemetry.counters import Gauges
 from tests.http.conftest import NOW_MS, Site
 
 

@@ -11,7 +11,7 @@ import pytest
 from peercron.core.commands import ExpireLease, PutItem, ReceiveItems
 from peercron.core.limits import VISIBILITY_MS
 from peercron.errors import NoLeader
-from peercron.http import queue_waiters
+from peercron.node import queue_waiters
 from tests.http.conftest import NOW_MS, Answer, Site, StartSite
 from tests.polling import until
 

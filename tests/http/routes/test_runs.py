@@ -10,7 +10,7 @@ from urllib.parse import quote
 import aiohttp
 import pytest
 
-from peercron.api_credentials import run_credential
+from peercron.api.credentials import run_credential
 from peercron.core.commands import AttemptFinished
 from peercron.core.limits import CHECKPOINT_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState

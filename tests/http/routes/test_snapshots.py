@@ -18,12 +18,12 @@ from peercron.core.commands import AdoptSnapshot, BeginRestore, Command, EndRuns
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
-from peercron.core.views.state_digest import digest
 from peercron.errors import NoLeader, OutcomeUnknown, PeercronError, Refused
-from peercron.http import snapshot_restore
 from peercron.http.routes import snapshots
+from peercron.node import snapshot_restore
 from peercron.wire.snapshot import read_snapshot
 from peercron.wire.snapshot_file import Header, SnapshotFileReader, SnapshotFileWriter, decompress_chunk
+from tests.core.state_digest import digest
 from tests.http.conftest import NOW_MS, Site
 from tests.wire.test_snapshot import some_state
 from tests.wire.test_snapshot_file import file_of, sealed

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from peercron.api_credentials import digest_of, fresh_token, is_token, root_credential
+from peercron.api.credentials import digest_of, fresh_token, is_token, root_credential
 from peercron.core.model.tokens import Scope
 from peercron.wire import snapshot
 from tests.http.conftest import NOW_MS, Answer, Site, StartSite

@@ -12,16 +12,16 @@ import pytest
 
 from peercron.config.settings import Settings, load
 from peercron.consensus.transport import Transport
-from peercron.data_dir import DataDir
 from peercron.errors import ConfigError, DataDirError, PeerRejected, Refused
+from peercron.net.tls.certificates import NodeCertificates
+from peercron.node.data_dir import DataDir
 from peercron.node.membership import join as joining
 from peercron.node.membership.join import join
-from peercron.tls.certificates import NodeCertificates
 from peercron.wire.frames import NONCE_BYTES, Channel, Claim, Credentials, secret_key
 from tests.local_server import serving
+from tests.net.tls.certificate_authority import Authority
 from tests.polling import until
 from tests.reserved_ports import free_port
-from tests.tls.certificate_authority import Authority
 
 SECRET = "a-secret-of-good-length"
 

@@ -13,7 +13,7 @@ from typing import Any
 from peercron.clock import ManualClock
 from peercron.config.settings import load
 from peercron.core.cluster_state import ClusterState
-from peercron.data_dir import Identity
+from peercron.node.data_dir import Identity
 from peercron.node.membership.membership import Membership
 from peercron.wire.frames import Claim
 from tests.node.fake_consensus import driver

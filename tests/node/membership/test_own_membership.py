@@ -16,8 +16,8 @@ from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import OpenSession, Proposal, PutKey
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
-from peercron.data_dir import SESSION_STEP, Identity
 from peercron.errors import NoLeader, Refused
+from peercron.node.data_dir import SESSION_STEP, Identity
 from peercron.node.membership import own_membership
 from peercron.node.membership.member_data_dirs import incarnations
 from peercron.node.membership.own_membership import OwnMembership

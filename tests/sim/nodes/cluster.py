@@ -12,9 +12,9 @@ from typing import Any
 from peercron.config.settings import Timers
 from peercron.consensus.step_output import Output
 from peercron.core.cluster_state import ClusterState
-from peercron.core.views.state_digest import digest
 from peercron.node import Node
-from peercron.state_machine import StateMachine
+from peercron.node.state_machine import StateMachine
+from tests.core.state_digest import digest
 from tests.sim.nodes.event_loop import SimulationTime
 from tests.sim.nodes.guardian import AttemptRecord, PreparedAttempt
 from tests.sim.nodes.host import Host, Process, SimDependencies

@@ -17,9 +17,9 @@ from peercron.consensus.peer_connection import PeerConnection
 from peercron.consensus.snapshot_store import SnapshotDamaged
 from peercron.consensus.transport import Listener, PeerAdmission, Transport
 from peercron.core.model.health_checks import CommandProbe, Probe
-from peercron.data_dir import DataDir, Identity
 from peercron.errors import DataDirError
 from peercron.node import Node, NodeApi
+from peercron.node.data_dir import DataDir, Identity
 from peercron.node.injected_dependencies import NodeDependencies, OnFinished, OnStarted
 from peercron.probes.schedule import ProberProtocol
 from peercron.probes.single_probe import Result

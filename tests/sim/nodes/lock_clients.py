@@ -22,9 +22,9 @@ from peercron.core.model.locks import Claim, LockKind
 from peercron.errors import PeercronError
 from peercron.http.disconnects import DISCONNECTS, DisconnectMonitor
 from peercron.http.interfaces import CLOCK, NODE
-from peercron.http.lock_waiters import ABANDONED_WAITERS, AbandonedWaiters, LockRequest, acquire_lock
 from peercron.http.request_parameters import TIMEOUT_S
 from peercron.node import NodeApi
+from peercron.node.lock_waiters import ABANDONED_WAITERS, AbandonedWaiters, LockRequest, acquire_lock
 from peercron.units import parse_duration_ms
 from tests.sim.nodes.clients import PATIENCE_S
 from tests.sim.nodes.host import Host

@@ -15,7 +15,6 @@ from dataclasses import dataclass, replace
 from typing import Any
 from unittest.mock import patch
 
-from peercron import state_machine
 from peercron.client.locks import Lock
 from peercron.consensus import log_matching, replica
 from peercron.consensus.driver import Driver, PeerTransport
@@ -34,7 +33,7 @@ from peercron.core.model.members import Member
 from peercron.core.model.runs import Attempt, Run
 from peercron.core.queries import capacity
 from peercron.core.queries.misfire_and_overlap import Admission
-from peercron.node import open_data_dir
+from peercron.node import open_data_dir, state_machine
 from peercron.node.member_sessions import NodeSessions
 from tests.sim import consensus_mutants
 

@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 from peercron.core import placement
 from peercron.core.apply import attempt_grants, placement_history, queue_deliveries, state_condition_triggers
-from peercron.core.apply import key_values as key
+from peercron.core.apply import shared_state as key
 from peercron.core.apply.queue_deliveries import settle_item
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import SLICE_ENTRIES_PER_RECORD_MAX

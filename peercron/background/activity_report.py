@@ -1,0 +1,63 @@
+"""Reports what has happened since an instant, for `peercron report` and the daily digests that channels send."""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Any, Final
+
+from peercron.core.model.runs import RunState
+from peercron.core.views.activity_report import (
+    longest_running,
+    node_lines,
+    problem_lines,
+    running_lines,
+    trouble_lines,
+    waiting_lines,
+)
+from peercron.core.views.json_rows import instant
+from peercron.history.failed_slots import open_troubles, usual_durations
+from peercron.history.queries import Window, count_jobs, count_outcomes, incidents
+from peercron.http.history_queries import missing
+from peercron.node.port import NodePort
+
+#: Maximum number of lines about failed and missed slots. A job has at most one line of each kind.
+TROUBLES_MAX: Final = 200
+#: Maximum number of incidents that a report takes into account.
+INCIDENTS_MAX: Final = 1_000
+
+
+async def report_since(node: NodePort, since_ms: int, now_ms: int) -> dict[str, Any]:
+    """Return the body of GET /v1/report. Raises Refused if this node has no history or cannot read it."""
+    history, keys = node.history, {run.job_key for run in longest_running(node.state)}
+
+    def question(connection: sqlite3.Connection) -> dict[str, Any]:
+        return {
+            "counts": count_outcomes(connection, since_ms, now_ms),
+            "jobs": count_jobs(connection, since_ms),
+            "troubles": open_troubles(connection, since_ms, now_ms, TROUBLES_MAX + 1),
+            "usual": usual_durations(connection, keys),
+            "incidents": incidents(connection, since_ms, now_ms, INCIDENTS_MAX)[::-1],
+            "missing": missing(connection, history, Window(since_ms, now_ms)),
+        }
+
+    found = await history.ask(question)
+    state = node.state
+    lines = [
+        *trouble_lines(state, found["troubles"][:TROUBLES_MAX]),
+        *waiting_lines(state, now_ms),
+        *running_lines(state, found["usual"], now_ms),
+    ]
+    lines += problem_lines(state, {(line.what, line.name) for line in lines if line.is_wrong})
+    lines += node_lines(state, found["incidents"])
+    running = sum(run.state is RunState.RUNNING and not run.parent for run in state.runs.values())
+    return {
+        "cluster": node.settings.cluster,
+        "since": instant(since_ms),
+        "until": instant(now_ms),
+        "counts": found["counts"] | {"running": running},
+        "jobs": found["jobs"],
+        "wrong": any(line.is_wrong for line in lines),
+        "troubles": [line.view for line in lines],
+        "more": len(found["troubles"]) > TROUBLES_MAX,
+        "missing": found["missing"],
+    }

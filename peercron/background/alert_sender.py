@@ -1,0 +1,161 @@
+"""Sends the waiting notices and the daily digests to the channels. Only the leader does this.
+
+Before a message is sent, the cluster records which notices it contains. Afterwards, the cluster records that it was
+sent. If the leader changes between these two records, the new leader sends the same message again, with the same id.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Mapping
+from typing import Final
+
+from aiohttp import web
+
+from peercron.alerts.mail import MailSettings, sender_of
+from peercron.alerts.message import Digest, Message, message_of
+from peercron.alerts.senders import PAGERDUTY_NOTICES_MAX, NotSent, Outbox, send
+from peercron.background.activity_report import report_since
+from peercron.background.periodic_loop import repeating
+from peercron.clock import Clock
+from peercron.core.commands import BeginMessage, RecordDelivery
+from peercron.core.model.alerts import Channel, ChannelKind, Notice
+from peercron.core.schedule.quiet_hours import is_quiet, last_time_of_day
+from peercron.errors import PeercronError, ProposalError
+from peercron.http.interfaces import CLOCK, NODE
+from peercron.http.outgoing_session import PEERS
+from peercron.node.port import NodePort
+
+log = logging.getLogger(__name__)
+
+LOOK_EVERY_S: Final = 1.0
+#: A notice waits this long for further notices, so that problems that begin together share one message.
+GATHER_MS: Final = 30_000
+#: After a message to a channel, new notices for that channel wait at least this long. A daily digest does not wait.
+PAUSE_MS: Final = 60_000
+#: Pause after a failed try to send a message. It is doubled after each further failure, up to the maximum.
+RETRY_S_MIN: Final = 10.0
+RETRY_S_MAX: Final = 300.0
+RECORD_S: Final = 5.0
+
+
+def outbox_of(node: NodePort, app: web.Application) -> Outbox:
+    return Outbox(app[PEERS], MailSettings(node.settings.smtp, sender_of(node.settings)))
+
+
+class AlertSender:
+    """Sends notices and daily digests to the channels. Each channel gets one message at a time."""
+
+    def __init__(self, node: NodePort, clock: Clock, outbox: Outbox) -> None:
+        self._node, self._clock, self._outbox = node, clock, outbox
+        self._sending: dict[str, asyncio.Task[None]] = {}
+        #: Channel -> (time of the next try in monotonic seconds, length of the pause before it).
+        self._retries: dict[str, tuple[float, float]] = {}
+
+    async def look(self) -> None:
+        """Start to send the messages that are due."""
+        self.send_due()
+
+    def close(self) -> None:
+        for task in self._sending.values():
+            task.cancel()
+
+    def send_due(self) -> list[asyncio.Task[None]]:
+        """Start to send the messages that are due. Returns the tasks of all messages that are being sent."""
+        state = self._node.state
+        if not state.channels or self._node.leader() != self._node.name:
+            return []
+        self._sending = {name: task for name, task in self._sending.items() if not task.done()}
+        for name, channel in state.channels.items():
+            if name not in self._sending and self._is_due(name, channel):
+                self._sending[name] = asyncio.get_running_loop().create_task(self._send(name))
+        return list(self._sending.values())
+
+    def _is_due(self, name: str, channel: Channel) -> bool:
+        now_ms, waiting = self._clock.wall_ms(), self._node.state.notices.get(name)
+        if not waiting and not _due_digest(channel, now_ms):
+            return False
+        if is_quiet(channel.quiet, channel.timezone, now_ms):
+            return False
+        if name in self._retries:
+            return self._clock.monotonic() >= self._retries[name][0]
+        if channel.sending or _due_digest(channel, now_ms):
+            return True
+        oldest = next(iter(waiting.values())) if waiting else None
+        return oldest is not None and now_ms >= max(oldest.at_ms + GATHER_MS, channel.sent_ms + PAUSE_MS)
+
+    async def _send(self, name: str) -> None:
+        """Send one message, and let the cluster record whether it was sent."""
+        digest_ms, error = _due_digest(self._node.state.channels[name], self._clock.wall_ms()), ""
+        try:
+            waiting = self._node.state.notices.get(name)
+            through = _last_of_message(self._node.state.channels[name], waiting) if waiting else 0
+            begun = await self._node.propose(BeginMessage(name, through), RECORD_S) if waiting else None
+            last = int(begun.value or 0) if begun is not None else 0
+            digest = await self._digest(name, digest_ms) if digest_ms else None
+            if digest_ms and digest is None:
+                self._retry_later(name)
+                digest_ms = 0  # only notices are sent now, and the digest stays due
+            message = self._message(name, last, digest)
+            channel = self._node.state.channels.get(name)
+            if message is None or channel is None:
+                return
+            try:
+                await send(self._outbox, channel, message)
+            except NotSent as failure:
+                error = str(failure)
+                self._retry_later(name)
+                log.warning("alert_not_sent", extra={"channel": name, "reason": error})
+            else:
+                if digest_ms or not _due_digest(channel, self._clock.wall_ms()):
+                    self._retries.pop(name, None)
+                log.info("alert_sent", extra={"channel": name, "notices": len(message.notices)})
+            await self._node.propose(RecordDelivery(name, last, error, 0 if error else digest_ms), RECORD_S)
+        except ProposalError as failure:  # if the message was sent already, it is sent again with the same id
+            self._retry_later(name)
+            log.warning("alert_not_recorded", extra={"channel": name, "reason": str(failure)})
+
+    def _retry_later(self, name: str) -> None:
+        pause_s = min(RETRY_S_MAX, 2 * self._retries[name][1]) if name in self._retries else RETRY_S_MIN
+        self._retries[name] = self._clock.monotonic() + pause_s, pause_s
+
+    async def _digest(self, name: str, due_ms: int) -> Digest | None:
+        """Return the digest that was due at `due_ms`, or None if its report cannot be made now."""
+        since_ms = self._node.state.channels[name].digest_ms
+        try:
+            return Digest(due_ms, await report_since(self._node, since_ms, self._clock.wall_ms()))
+        except PeercronError as error:
+            log.warning("digest_not_made", extra={"channel": name, "reason": str(error)})
+            return None
+
+    def _message(self, name: str, last: int, digest: Digest | None) -> Message | None:
+        """Return the message with all notices up to number `last`, and with the digest if there is one.
+
+        None: there is nothing to send any more.
+        """
+        state = self._node.state
+        notices = {number: each for number, each in state.notices.get(name, {}).items() if number <= last}
+        if name not in state.channels or not (notices or digest):
+            return None
+        return message_of(state, self._node.settings.cluster, name, notices, digest)
+
+
+def _last_of_message(channel: Channel, waiting: Mapping[int, Notice]) -> int:
+    """Return the number of the last notice that fits into the next message."""
+    notices_max = PAGERDUTY_NOTICES_MAX if channel.kind is ChannelKind.PAGERDUTY else len(waiting)
+    return list(waiting)[:notices_max][-1]
+
+
+def _due_digest(channel: Channel, now_ms: int) -> int:
+    """Return the due time of a digest that the channel has not received yet. 0: no digest is due."""
+    due_ms = last_time_of_day(channel.digest, channel.timezone, now_ms)
+    return due_ms if due_ms > channel.digest_ms else 0
+
+
+async def send_alerts(app: web.Application) -> AsyncIterator[None]:
+    """Run an AlertSender while the server runs."""
+    sender = AlertSender(app[NODE], app[CLOCK], outbox_of(app[NODE], app))
+    async with repeating(sender.look, LOOK_EVERY_S):
+        yield
+    sender.close()

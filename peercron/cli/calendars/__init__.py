@@ -1,0 +1,1 @@
+"""`peercron calendar`: its commands, and the files that they read."""

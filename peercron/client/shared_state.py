@@ -1,0 +1,201 @@
+"""The shared state of the cluster: keys with values, which programs can read, write, increment and watch."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+from collections.abc import AsyncGenerator, Iterator
+from contextlib import aclosing
+from dataclasses import dataclass
+from typing import Any, Final, TypeVar
+from urllib.parse import quote
+
+from peercron.client.connection import AsyncConnection
+from peercron.client.events import RETRY_S, stream_rows
+from peercron.client.jobs import is_found
+from peercron.client.leases import TRANSIENT
+from peercron.client.request_encoding import DEFAULT_NAMESPACE, as_json, format_duration, key_path, revision_header
+from peercron.errors import Refused
+from peercron.text.json_conversion import StoredValue, from_json
+from peercron.units import Duration
+
+T = TypeVar("T")
+#: Keys in one page of `list`.
+PAGE: Final = 1_000
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """One key. `value` is the decoded JSON, or bytes if it is not JSON. `revision` grows with each write."""
+
+    key: str
+    value: StoredValue
+    revision: int
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """The result of a `list`. A watch that starts after `index` misses no change.
+
+    >>> listing = await client.state.list("stock/")                             # doctest: +SKIP
+    >>> async for change in client.state.watch("stock/", after=listing.index):  # doctest: +SKIP
+    ...     ...
+    """
+
+    entries: tuple[Entry, ...]
+    index: int
+
+    def __iter__(self) -> Iterator[Entry]:
+        return iter(self.entries)
+
+    def __len__(self) -> int:
+        return len(self.entries)
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """One write of a key, or its deletion. Changes come in order of `revision`, each once."""
+
+    key: str
+    revision: int
+    value: StoredValue = None
+    deleted: bool = False
+
+
+class State:
+    """The keys and values of the cluster. Write keys as namespace:key; the namespace "default" can be left out.
+
+    >>> await client.state.put("stock", {"apples": 7})          # doctest: +SKIP
+    >>> (await client.state.get("stock"))["apples"]             # doctest: +SKIP
+    7
+
+    Every method except `watch` raises NoLeader, Busy or Unreachable if the request had no effect, and OutcomeUnknown if
+    the request may have been carried out.
+    """
+
+    def __init__(self, connection: AsyncConnection) -> None:
+        self._connection = connection
+
+    async def get(self, key: str, default: StoredValue = None, *, stale: bool = False) -> StoredValue:
+        """Return the value, or `default` if there is no such key.
+
+        With `stale`, the node answers from its own copy of the state, which may be out of date. Such a read works
+        without a leader.
+        """
+        entry = await self.entry(key, stale=stale)
+        return default if entry is None else entry.value
+
+    async def get_as(self, key: str, kind: type[T], *, stale: bool = False) -> T | None:
+        """Return the value as a dataclass or another type, or None if there is no such key.
+
+        Raises TypeError if the value does not fit the type.
+
+        >>> stock = await client.state.get_as("stock", Stock)                           # doctest: +SKIP
+        """
+        entry = await self.entry(key, stale=stale)
+        return None if entry is None else from_json(entry.value, kind, key)
+
+    async def entry(self, key: str, *, stale: bool = False) -> Entry | None:
+        """Return the value with its revision, for use with `cas`, or None if there is no such key."""
+        params = {"consistency": "stale"} if stale else None
+        try:
+            answer = await self._connection.request("GET", key_path(key), params=params)
+        except Refused as error:
+            if error.code == "not_found":
+                return None
+            raise
+        is_json = answer.headers.get("content-type", "").startswith("application/json")
+        return Entry(key, answer.json if is_json else answer.body, int(answer.headers["etag"].strip('"')))
+
+    async def put(self, key: str, value: object, *, ttl: Duration | None = None, if_revision: int | None = None) -> int:
+        """Write a value and return its revision.
+
+        Args:
+            key: has the form namespace:key. The namespace "default" can be left out.
+            value: bytes are stored as they are, anything else as JSON. Datetimes, timedeltas and dataclasses work too.
+            ttl: delete the key after this time, unless it is written again.
+            if_revision: write only if the key has this revision. With 0, write only if the key does not exist.
+
+        Raises:
+            Refused: with the code "conflict", if the key's revision differs from `if_revision`.
+        """
+        content = value if isinstance(value, bytes) else as_json(value, "value")
+        params = {} if ttl is None else {"ttl": format_duration(ttl)}
+        headers = revision_header(if_revision)
+        answer = await self._connection.request("PUT", key_path(key), content, params=params, headers=headers)
+        return int(answer.json["revision"])
+
+    async def cas(self, key: str, value: object, if_revision: int, *, ttl: Duration | None = None) -> int:
+        """Compare and set: write the value only if the key still has this revision.
+
+        >>> entry = await client.state.entry("stock")                                   # doctest: +SKIP
+        >>> await client.state.cas("stock", entry.value | {"pears": 1}, entry.revision)  # doctest: +SKIP
+        """
+        return await self.put(key, value, ttl=ttl, if_revision=if_revision)
+
+    async def incr(self, key: str, by: int = 1, *, ttl: Duration | None = None) -> int:
+        """Add to an integer and return the sum. A key that does not exist counts as 0.
+
+        If this call creates the key, the key is deleted after `ttl`. For an existing key, `ttl` is ignored.
+        """
+        body = {"by": by} | ({} if ttl is None else {"ttl": format_duration(ttl)})
+        answer = await self._connection.request("POST", key_path(key, ":incr"), body)
+        return int(answer.json["value"])
+
+    async def delete(self, key: str, *, if_revision: int | None = None) -> bool:
+        """Delete a key. Returns False if there is no such key.
+
+        Raises Refused (conflict) if the key's revision differs from `if_revision`.
+        """
+        return await is_found(self._connection.request("DELETE", key_path(key), headers=revision_header(if_revision)))
+
+    async def list(self, prefix: str = "", *, namespace: str = DEFAULT_NAMESPACE, stale: bool = False) -> Listing:
+        """Return the entries of all keys that start with `prefix`, sorted by key."""
+        entries: list[Entry] = []
+        index, after, rows = -1, "", [None] * PAGE
+        while len(rows) == PAGE:
+            params = {"prefix": prefix, "after": after, "values": "1", "limit": str(PAGE)}
+            params |= {"consistency": "stale"} if stale else {}
+            answer = await self._connection.request("GET", _namespace_path(namespace), params=params)
+            # Use the index of the first page, so that a watch from there also reports changes made between the pages.
+            index = int(answer.headers["peercron-index"]) if index < 0 else index
+            rows = answer.json["keys"]
+            entries += [Entry(row["key"], _value(row), row["revision"]) for row in rows]
+            after = entries[-1].key if rows else ""
+        return Listing(tuple(entries), index)
+
+    async def watch(
+        self, prefix: str = "", *, after: int | None = None, namespace: str = DEFAULT_NAMESPACE
+    ) -> AsyncGenerator[Change, None]:
+        """Yield every change of the keys with this prefix, in order and exactly once. The iteration never ends.
+
+        If the connected node fails, the watch resumes on another node.
+
+        Args:
+            prefix: only keys with this prefix. Empty: all.
+            after: yield only changes after this index. Give the `index` of a `list`, or the `revision` of the last
+                change that you have seen. None: start now.
+            namespace: the namespace of the keys.
+
+        Raises:
+            Compacted: the node has discarded changes that the watch needs. Call `list`, and watch from its index.
+        """
+        params = {"watch": "1", "prefix": prefix}
+        while True:
+            resume = {} if after is None else {"from": str(after)}
+            try:
+                async with aclosing(stream_rows(self._connection, _namespace_path(namespace), params | resume)) as rows:
+                    async for row in rows:
+                        after = row.get("index", row.get("revision"))
+                        if "key" in row:
+                            yield Change(row["key"], row["revision"], _value(row), row.get("deleted", False))
+            except TRANSIENT:
+                await asyncio.sleep(RETRY_S)
+
+
+def _namespace_path(namespace: str) -> str:
+    return f"/v1/state/{quote(namespace, safe='')}/"
+
+
+def _value(row: dict[str, Any]) -> StoredValue:
+    return base64.b64decode(row["base64"]) if "base64" in row else row.get("value")

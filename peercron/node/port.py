@@ -1,0 +1,187 @@
+"""The node as the layers above it see it: the HTTP server, the background tasks and the doctor."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any, Protocol
+
+from peercron.config.settings import Settings
+from peercron.core.cluster_state import ClusterState, Resource
+from peercron.core.command_result import Done
+from peercron.core.commands import Command, Once
+from peercron.core.model.history_rows import HistoryRow, Incident
+from peercron.core.model.tokens import KnownTokens
+from peercron.history.history_file import Answer, Gap, Question
+from peercron.node.jobs_from_modules import ModuleResult
+from peercron.telemetry.counters import Counters, Gauges
+
+
+class HistoryPort(Protocol):
+    """The history of the node; see `peercron.history`."""
+
+    #: Why the history cannot be written at the moment. Empty: there is no problem.
+    problem: str
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether some ended runs are still waiting to be written to the history file."""
+        ...
+
+    async def add_copies(self, rows: Sequence[HistoryRow | Incident], gap: Gap, left: Sequence[Gap]) -> None:
+        """Fill `gap` with rows from another node. `left` lists the parts of the gap that are still missing afterwards.
+
+        Raises sqlite3.Error or OSError if the history file cannot be written.
+        """
+        ...
+
+    async def ask(self, question: Question[Answer]) -> Answer:
+        """Call `question` with a connection to the history file, and return its result.
+
+        Raises:
+            Refused: this node keeps no history, the file cannot be read, or `question` takes too long.
+        """
+        ...
+
+
+class NodePort(Protocol):
+    """The node as higher layers see it. `NodeApi` implements this; tests use a fake with a real `ClusterState`."""
+
+    @property
+    def settings(self) -> Settings: ...
+
+    @property
+    def name(self) -> str:
+        """Name of this node in the cluster."""
+        ...
+
+    @property
+    def state(self) -> ClusterState:
+        """The replicated state as this node has applied it. It can change at every `await`."""
+        ...
+
+    @property
+    def term(self) -> int: ...
+
+    @property
+    def history(self) -> HistoryPort: ...
+
+    @property
+    def credential_key(self) -> bytes:
+        """The key that signs root credentials and the credentials of runs.
+
+        It is the cluster's secret. A node without a cluster secret uses a secret of its own.
+        """
+        ...
+
+    def access(self) -> KnownTokens:
+        """Return the access tokens.
+
+        They can be newer than those in `state`: after a restart, the node accepts the tokens in its log even before it
+        has applied the log.
+        """
+        ...
+
+    def leader(self) -> str | None:
+        """Return the name of the leader, or None if this node knows of none."""
+        ...
+
+    async def propose(self, command: Command, timeout_s: float, once: Once | None = None, by: str = "") -> Done:
+        """Propose a command through the leader and return its result.
+
+        With `once`, a command that was applied before is not applied again; its first result is returned.
+        `once` has no effect as long as any member supports only feature level 1.
+        `by` says who asked for the command, for the audit log.
+
+        Raises:
+            Refused, NoLeader, Busy, OutcomeUnknown.
+        """
+        ...
+
+    async def read_barrier(self, timeout_s: float) -> None:
+        """Wait until `state` contains every write that was acknowledged before this call.
+
+        Raises NoLeader if no leader answers in time.
+        """
+        ...
+
+    async def wait_changed(self, index: int, timeout_s: float) -> None:
+        """Wait until `state.index` is greater than `index`, or until the timeout."""
+        ...
+
+    async def wait_for(self, resource: Resource, timeout_s: float) -> bool:
+        """Wait for a change of the resource (kind, namespace, name) and return True; return False at the timeout.
+
+        An empty name matches every name of that kind and namespace. To miss no change, read `state` and call this
+        method without an `await` in between.
+        """
+        ...
+
+    async def renew(self, lease: int, timeout_s: float) -> int:
+        """Renew a lease and return its new lifetime in ms, counted from this call.
+
+        Raises:
+            Refused: the lease has ended (stale_token).
+            NoLeader, OutcomeUnknown: no leader answered; the lease may have been renewed.
+        """
+        ...
+
+    def status(self) -> dict[str, Any]:
+        """Return the status of the cluster as this node sees it, as JSON. Works without a leader."""
+        ...
+
+    @property
+    def counters(self) -> Counters:
+        """Counters and histograms of this node."""
+        ...
+
+    def gauges(self) -> Gauges:
+        """Return the current Raft measurements, such as log indexes and clock offsets. Works without a leader."""
+        ...
+
+    def slices(self) -> dict[str, Any]:
+        """Return what this node knows about its own slots in mode slice. Works without a leader."""
+        ...
+
+    def snapshot_blocks(self) -> Iterator[bytes]:
+        """Return the current state as snapshot blocks. Later changes of the state do not affect them."""
+        ...
+
+    def run_log_path(self, run_id: str, token: int) -> Path | None:
+        """Return the output file of an attempt, or None if the attempt did not run here or the file was deleted."""
+        ...
+
+    def runs_here(self, run_id: str, token: int) -> bool:
+        """Tell whether this attempt is alive on this node, even if the replicated state does not know it."""
+        ...
+
+    def alive(self) -> bool:
+        """Tell whether this node's Raft loop is still running. This does not depend on a quorum."""
+        ...
+
+    def ready(self) -> list[tuple[str, bool, str]]:
+        """Return the readiness checks: (name, whether it passed, detail)."""
+        ...
+
+    async def remove_member(self, member: str, timeout_s: float) -> None:
+        """Remove the member with this id, and return when the cluster has committed the change.
+
+        Raises:
+            NoLeader, Refused, OutcomeUnknown.
+        """
+        ...
+
+    async def reload_modules(self) -> Sequence[ModuleResult]:
+        """Import the modules of this node again, and apply their jobs. Waits while there is no leader.
+
+        Idle processes for Python jobs are replaced, so that later attempts run the new code.
+        """
+        ...
+
+    async def transfer_leadership(self, to: str | None) -> None:
+        """Transfer leadership to the member named `to`. If `to` is None, pick another voter that has the whole log.
+
+        Raises:
+            NoLeader, Refused.
+        """
+        ...

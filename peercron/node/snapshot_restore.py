@@ -1,0 +1,188 @@
+"""Restores a snapshot file: reads and verifies it, copies it into the log in parts, and then replaces the state.
+
+A restore consists of several commands, and only the last one replaces the state. To continue an interrupted restore,
+send the same file again, to any node. The file's content identifies the restore, and each command can be repeated.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import logging
+from dataclasses import dataclass
+from typing import Final
+
+from aiohttp import web
+
+from peercron.core.apply.audit import change_of
+from peercron.core.command_result import Done
+from peercron.core.commands import AbandonRestore, AdoptSnapshot, BeginRestore, Command, EndRuns, StageSnapshot
+from peercron.core.limits import RESTORE_BYTES_MAX
+from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused, SnapshotDamaged
+from peercron.http.commit import log_change
+from peercron.http.errors import BadRequest
+from peercron.http.request_parameters import TIMEOUT_S
+from peercron.node.port import NodePort
+from peercron.units import counted
+from peercron.wire.snapshot_file import DIGEST_BYTES, Header, SnapshotFileReader
+from peercron.wire.snapshot_parts_reader import snapshot_check
+
+log = logging.getLogger(__name__)
+
+#: An upload that sends nothing for this long is aborted.
+READ_TIMEOUT_S: Final = 60.0
+#: How many parts of the snapshot are proposed at the same time. Each part blocks the event loop of every member for a
+#: few milliseconds.
+PARTS_AT_ONCE: Final = 2
+#: How long a command is retried if the cluster does not answer.
+RETRY_S: Final = 30.0
+#: Pause between two tries of a command.
+RETRY_PAUSE_S: Final = 0.1
+#: How long a forced restore waits for live attempts to end.
+END_RUNS_S: Final = 60.0
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotUpload:
+    """A complete and valid snapshot file that this version can read."""
+
+    header: Header
+    parts: tuple[bytes, ...]
+    #: Digest of all parts in their order.
+    digest: bytes
+    #: Feature level of the cluster that wrote the snapshot.
+    level: int
+
+    @property
+    def restore_id(self) -> str:
+        return self.digest.hex()
+
+
+async def receive_snapshot(request: web.Request) -> SnapshotUpload:
+    """Read the file in the request body to its end, and verify it.
+
+    Raises:
+        SnapshotDamaged: the file is damaged, or is not a snapshot.
+        SnapshotTooNew: a newer release has written the file.
+        BadRequest: the file is too large, or the upload stopped.
+    """
+    reader, content, flaw, size = SnapshotFileReader(), snapshot_check(), None, 0
+    parts: list[bytes] = []
+    digest = hashlib.blake2b(digest_size=DIGEST_BYTES)
+    while piece := await _next_piece(request):
+        size += len(piece)
+        if size > RESTORE_BYTES_MAX:
+            message = f"must be at most {RESTORE_BYTES_MAX} bytes"
+            raise BadRequest("body", message, code="too_large", status=413)
+        try:
+            # Keep reading after an error, because the client reads the response only after sending the whole file.
+            new_parts = reader.feed(piece) if flaw is None else []
+        except SnapshotDamaged as error:
+            flaw = error
+            continue
+        for part in new_parts:
+            digest.update(part)
+            parts.append(part)
+            content.feed(part)
+            await asyncio.sleep(0)
+    if flaw is not None:
+        raise flaw
+    header = reader.finish()  # check the checksum first, because errors in the content of a damaged file mean nothing
+    return SnapshotUpload(header, tuple(parts), digest.digest(), content.finish().level)
+
+
+async def _next_piece(request: web.Request) -> bytes:
+    """Return the next bytes of the body, or b"" at its end."""
+    try:
+        async with asyncio.timeout(READ_TIMEOUT_S):
+            return await request.content.readany()
+    except TimeoutError:
+        message = f"the upload stopped: no data for {READ_TIMEOUT_S:g} s; send it again"
+        raise BadRequest("body", message, status=408) from None
+
+
+async def restore_snapshot(node: NodePort, upload: SnapshotUpload, *, force: bool, by: str = "") -> Done:
+    """Copy the file into the log and replace the state with it. Returns the result of AdoptSnapshot.
+
+    `by` says who asked for the restore, for the audit log.
+
+    Raises:
+        Refused: the cluster is not empty and `force` is off, live runs did not end, or another restore came first.
+        NoLeader: a command had no result for too long. The state was not replaced.
+        OutcomeUnknown: the state may have been replaced.
+    """
+    restore_id, parts = upload.restore_id, upload.parts
+    size = sum(map(len, parts))
+    await _propose_with_retries(node, BeginRestore(restore_id, len(parts), size, force, upload.level))
+    log.info("restore_begun", extra={"restore": restore_id[:12], "parts": len(parts), "bytes": size})
+    try:
+        await _stage(node, restore_id, parts)
+        if force:
+            await _end_runs(node, restore_id)
+        done = await _adopt(node, AdoptSnapshot(restore_id, len(parts), upload.digest, force), by)
+    except Refused:
+        await _abandon(node, restore_id)
+        raise
+    log.info("restore_done", extra={"restore": restore_id[:12], "generation": done.value})
+    return done
+
+
+async def _stage(node: NodePort, restore_id: str, parts: tuple[bytes, ...]) -> None:
+    for first in range(0, len(parts), PARTS_AT_ONCE):
+        group = enumerate(parts[first : first + PARTS_AT_ONCE], first)
+        proposals = [_propose_with_retries(node, StageSnapshot(restore_id, number, part)) for number, part in group]
+        for result in await asyncio.gather(*proposals, return_exceptions=True):
+            if isinstance(result, BaseException):
+                raise result
+
+
+async def _end_runs(node: NodePort, restore_id: str) -> None:
+    """End all live attempts, and wait until they have ended.
+
+    The snapshot may contain a run that is live now. Unless its attempt ends first, the work would be done twice.
+    """
+    await _propose_with_retries(node, EndRuns(restore_id))
+    try:
+        async with asyncio.timeout(END_RUNS_S):
+            while node.state.live_attempts:
+                await node.wait_changed(node.state.index, END_RUNS_S)
+    except TimeoutError:
+        left = sum(map(len, node.state.live_attempts.values()))
+        detail = f"still running after {END_RUNS_S:g} s: {counted(left, 'attempt')}; cancel their runs and try again"
+        raise Refused("not_ready", detail) from None
+
+
+async def _adopt(node: NodePort, command: AdoptSnapshot, by: str) -> Done:
+    try:
+        done = await _propose_with_retries(node, command, by)
+    except NoLeader:
+        # A leader may have committed one of the tries and failed before it could answer.
+        raise OutcomeUnknown from None
+    log_change(*change_of(command), by)
+    return done
+
+
+async def _propose_with_retries(node: NodePort, command: Command, by: str = "") -> Done:
+    """Propose a command, and retry until it has a result. Raises NoLeader if there is none after RETRY_S.
+
+    The command must be idempotent, because the cluster may apply it twice.
+    """
+    last_error: ProposalError = NoLeader()
+    try:
+        async with asyncio.timeout(RETRY_S):
+            while True:
+                try:
+                    return await node.propose(command, TIMEOUT_S, None, by)
+                except (NoLeader, Busy, OutcomeUnknown) as error:
+                    last_error = error
+                await asyncio.sleep(RETRY_PAUSE_S)
+    except TimeoutError:
+        raise NoLeader(f"the restore made no progress for {RETRY_S:g} s: {last_error}") from None
+
+
+async def _abandon(node: NodePort, restore_id: str) -> None:
+    """Drop the staged parts now. If this fails, the cluster drops them later."""
+    try:
+        await node.propose(AbandonRestore(restore_id), TIMEOUT_S)
+    except ProposalError as error:
+        log.info("restore_not_abandoned", extra={"restore": restore_id[:12], "reason": str(error)})
