@@ -1,1 +1,1 @@
-"""Tasks that the server repeats in the background, without a request."""
+"""Tasks that a node repeats in the background, without a request."""

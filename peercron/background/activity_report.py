@@ -17,7 +17,7 @@ from peercron.core.views.activity_report import (
 from peercron.core.views.json_rows import instant
 from peercron.history.failed_slots import open_troubles, usual_durations
 from peercron.history.queries import Window, count_jobs, count_outcomes, incidents
-from peercron.http.history_queries import missing
+from peercron.node.history_queries import missing
 from peercron.node.port import NodePort
 
 #: Maximum number of lines about failed and missed slots. A job has at most one line of each kind.

@@ -8,23 +8,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import Mapping
 from typing import Final
 
-from aiohttp import web
-
-from peercron.alerts.mail import MailSettings, sender_of
 from peercron.alerts.message import Digest, Message, message_of
 from peercron.alerts.senders import PAGERDUTY_NOTICES_MAX, NotSent, Outbox, send
 from peercron.background.activity_report import report_since
-from peercron.background.periodic_loop import repeating
 from peercron.clock import Clock
 from peercron.core.commands import BeginMessage, RecordDelivery
 from peercron.core.model.alerts import Channel, ChannelKind, Notice
 from peercron.core.schedule.quiet_hours import is_quiet, last_time_of_day
 from peercron.errors import PeercronError, ProposalError
-from peercron.http.interfaces import CLOCK, NODE
-from peercron.http.outgoing_session import PEERS
 from peercron.node.port import NodePort
 
 log = logging.getLogger(__name__)
@@ -38,10 +32,6 @@ PAUSE_MS: Final = 60_000
 RETRY_S_MIN: Final = 10.0
 RETRY_S_MAX: Final = 300.0
 RECORD_S: Final = 5.0
-
-
-def outbox_of(node: NodePort, app: web.Application) -> Outbox:
-    return Outbox(app[PEERS], MailSettings(node.settings.smtp, sender_of(node.settings)))
 
 
 class AlertSender:
@@ -151,11 +141,3 @@ def _due_digest(channel: Channel, now_ms: int) -> int:
     """Return the due time of a digest that the channel has not received yet. 0: no digest is due."""
     due_ms = last_time_of_day(channel.digest, channel.timezone, now_ms)
     return due_ms if due_ms > channel.digest_ms else 0
-
-
-async def send_alerts(app: web.Application) -> AsyncIterator[None]:
-    """Run an AlertSender while the server runs."""
-    sender = AlertSender(app[NODE], app[CLOCK], outbox_of(app[NODE], app))
-    async with repeating(sender.look, LOOK_EVERY_S):
-        yield
-    sender.close()

@@ -7,18 +7,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator
 from typing import Final
 
 import aiohttp
-from aiohttp import web
 
-from peercron.background.periodic_loop import repeating
 from peercron.clock import Clock
 from peercron.core.commands import RecordPing
 from peercron.errors import ProposalError
-from peercron.http.interfaces import CLOCK, NODE
-from peercron.http.outgoing_session import PEERS
 from peercron.node.port import NodePort
 
 log = logging.getLogger(__name__)
@@ -98,11 +93,3 @@ class WatcherPings:
             return f"no answer within {REQUEST_S:g} s"
         except (aiohttp.ClientError, OSError, ValueError) as error:
             return error.strerror or type(error).__name__ if isinstance(error, OSError) else type(error).__name__
-
-
-async def ping_watchers(app: web.Application) -> AsyncIterator[None]:
-    """Run `WatcherPings` while the server runs."""
-    pings = WatcherPings(app[NODE], app[CLOCK], app[PEERS])
-    async with repeating(pings.look, LOOK_EVERY_S):
-        yield
-    pings.close()

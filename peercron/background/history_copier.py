@@ -9,15 +9,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import sqlite3
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import aiohttp
 import msgspec
-from aiohttp import web
 
 from peercron.api.credentials import root_credential
-from peercron.background.periodic_loop import repeating
+from peercron.background.outgoing_session import url_of
 from peercron.clock import Clock
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.members import Member
@@ -25,8 +24,6 @@ from peercron.errors import Refused
 from peercron.history.history_file import Gap
 from peercron.history.limits import ROWS_PER_COPY_MAX
 from peercron.history.queries import gaps
-from peercron.http.interfaces import CERTIFICATES, CLOCK, NODE
-from peercron.http.outgoing_session import PEERS, url_of
 from peercron.net.tls.certificates import NodeCertificates
 from peercron.node.port import NodePort
 
@@ -163,13 +160,6 @@ class HistoryCopier:
             return msgspec.json.decode(body, type=CopyPage)
         except (aiohttp.ClientError, OSError, TimeoutError, msgspec.MsgspecError) as error:
             raise NotCopied(str(error) or type(error).__name__) from None
-
-
-async def copy_history(app: web.Application) -> AsyncIterator[None]:
-    """Run a HistoryCopier while the server runs."""
-    copier = HistoryCopier(app[NODE], app[CLOCK], app[PEERS], app[CERTIFICATES])
-    async with repeating(copier.look, LOOK_EVERY_S):
-        yield
 
 
 def copy_page(rows: Sequence[HistoryRow], incidents: Sequence[Incident], lacking: Sequence[Gap], after: str) -> bytes:

@@ -8,23 +8,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Any, Final
 
 import aiohttp
-from aiohttp import web
 
 from peercron.alerts.message import Message, title_of
 from peercron.alerts.senders import NotSent, Outbox, send
 from peercron.api.credentials import root_credential
-from peercron.background.alert_sender import outbox_of
-from peercron.background.periodic_loop import repeating
+from peercron.background.outgoing_session import url_of
 from peercron.clock import Clock
 from peercron.core.model.alerts import Notice, NoticeKind, Problem, ProblemKind
 from peercron.core.schedule.quiet_hours import is_quiet
-from peercron.http.interfaces import CERTIFICATES, CLOCK, NODE
-from peercron.http.outgoing_session import url_of
 from peercron.net.tls.certificates import NodeCertificates
 from peercron.node.port import NodePort
 
@@ -141,13 +136,3 @@ class OutageAlerts:
             except NotSent as failure:
                 log.warning("alert_not_sent", extra={"channel": name, "reason": str(failure)})
         return tuple(accepted)
-
-
-OUTAGE_ALERTS: web.AppKey[OutageAlerts] = web.AppKey("outage_alerts", OutageAlerts)
-
-
-async def tell_outages(app: web.Application) -> AsyncIterator[None]:
-    """Check for an outage periodically while the server runs."""
-    alerts = app[OUTAGE_ALERTS] = OutageAlerts(app[NODE], app[CLOCK], outbox_of(app[NODE], app), app[CERTIFICATES])
-    async with repeating(alerts.look, LOOK_EVERY_S):
-        yield

@@ -4,20 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncIterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from aiohttp import web
-
-from peercron.background.periodic_loop import repeating
 from peercron.clock import Clock
 from peercron.core.model.policies import KEEP_AS_NODE, Keep
 from peercron.execution.constants import OUTPUT_FILES_MAX
 from peercron.execution.output_retention import prune, remove_expired
 from peercron.execution.output_search import attempt_of
-from peercron.http.interfaces import CLOCK, NODE, OUTPUT_COPIES
 from peercron.node.port import NodePort
 
 #: How often old outputs are removed.
@@ -50,10 +45,3 @@ class OutputRetention:
     def _limits_of(self, uid: str) -> Keep:
         job = self._node.state.jobs.get(uid)
         return KEEP_AS_NODE if job is None else job.definition.keep
-
-
-async def remove_old_outputs(app: web.Application) -> AsyncIterator[None]:
-    """Remove old outputs while the server runs."""
-    retention = OutputRetention(app[NODE], app[CLOCK], app[OUTPUT_COPIES].folder)
-    async with repeating(retention.remove_old, REMOVE_EVERY_S):
-        yield

@@ -7,7 +7,6 @@ import gzip
 import io
 import logging
 import os
-from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -17,19 +16,16 @@ from typing import Final
 from urllib.parse import quote
 
 import aiohttp
-from aiohttp import web
 
 from peercron.api.credentials import root_credential
+from peercron.background.outgoing_session import url_of
 from peercron.background.output_mailer import OutputMailer
-from peercron.background.periodic_loop import repeating
 from peercron.clock import Clock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
 from peercron.core.queries.runs import find_run
 from peercron.execution.output_copies import archive_path, write_whole
 from peercron.execution.output_search import attempt_of
-from peercron.http.interfaces import CERTIFICATES, CLOCK, NODE
-from peercron.http.outgoing_session import PEERS, url_of
 from peercron.net.tls.certificates import NodeCertificates
 from peercron.node.port import NodePort
 
@@ -193,14 +189,3 @@ class OutputSender:
 def _write_to_archive(path: Path, data: bytes) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     write_whole(path, data)
-
-
-OUTPUT_MAILER: web.AppKey[OutputMailer] = web.AppKey("output_mailer", OutputMailer)
-
-
-async def send_outputs(app: web.Application) -> AsyncIterator[None]:
-    """Run an OutputSender while the server runs."""
-    sender = OutputSender(app[NODE], app[CLOCK], app[PEERS], app[CERTIFICATES])
-    app[OUTPUT_MAILER] = sender.mailer
-    async with repeating(sender.look, LOOK_EVERY_S):
-        yield

@@ -1,4 +1,4 @@
-"""Repeats a background action of the server, such as sending alerts or copying the history."""
+"""Repeats a background action of the node, such as sending alerts or copying the history."""
 
 from __future__ import annotations
 

@@ -8,12 +8,9 @@ problems.
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import Iterator
 from typing import Final
 
-from aiohttp import web
-
-from peercron.background.periodic_loop import repeating
 from peercron.clock import Clock
 from peercron.core.apply.alerts.problems import ALERTS_LEVEL, problem_id
 from peercron.core.cluster_state import ClusterState
@@ -29,9 +26,8 @@ from peercron.core.reasons import coded
 from peercron.doctor.certificates import certificate_findings
 from peercron.doctor.node import clock_findings, disk_findings
 from peercron.errors import ProposalError
-from peercron.http.interfaces import CERTIFICATES, CLOCK, NODE
-from peercron.http.response import iterate_cooperatively
 from peercron.net.tls.certificates import NodeCertificates
+from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.port import NodePort
 
 log = logging.getLogger(__name__)
@@ -148,10 +144,3 @@ def _to_tell(state: ClusterState, now_ms: int) -> list[ProblemReport]:
         for problem in state.problems.values()
         if untold_channels(state, problem, now_ms) or is_reminder_due(state, problem, now_ms)
     ]
-
-
-async def watch_problems(app: web.Application) -> AsyncIterator[None]:
-    """Run a ProblemWatcher while the server runs."""
-    watcher = ProblemWatcher(app[NODE], app[CLOCK], app[CERTIFICATES])
-    async with repeating(watcher.look, LOOK_EVERY_S):
-        yield

@@ -60,7 +60,7 @@ def node(**flags: Any) -> int:
     # `import` statement here, and this command uses `import_module` instead.
     settings = import_module("peercron.config.settings").load(flags, os.environ)
     if settings.seed is not None:
-        import_module("peercron.http.routes.jobs_toml").seed_command(settings.seed)
+        import_module("peercron.jobspec.commands").seed_command(settings.seed)
     import_module("peercron.telemetry.logging_setup").configure(settings)
     run_node = import_module("peercron.daemon.run").run_node
     wait_for_parent(os.environ)

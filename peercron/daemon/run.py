@@ -11,6 +11,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Literal, NamedTuple, TypeVar
 
+from peercron.background.tasks import BackgroundTasks
+from peercron.clock import SystemClock
 from peercron.config.settings import OPEN_HTTP, Settings
 from peercron.consensus.journal import JournalDamaged
 from peercron.consensus.raft import KernelMismatch
@@ -43,6 +45,7 @@ from peercron.execution.guardian_restart import GuardianNotStarted
 from peercron.host.full_disk_errors import disk_full
 from peercron.host.open_files_limit import raise_soft_limit
 from peercron.http.app import Server, serve
+from peercron.jobspec.commands import seed_command
 from peercron.net.tls.certificates import NodeCertificates
 from peercron.node import Node, NodeApi
 from peercron.node.data_dir import REJOIN_ADVICE
@@ -95,6 +98,7 @@ class RunningNode(NamedTuple):
     node: Node
     api: NodeApi
     server: Server
+    background: BackgroundTasks
 
 
 async def run_node(settings: Settings) -> int:
@@ -167,7 +171,7 @@ async def _start_and_run(
 async def _start(
     settings: Settings, certificates: NodeCertificates | None, stopping: asyncio.Event
 ) -> RunningNode | None:
-    """Start a node and its HTTP server. Return None if a signal arrived before the node had joined its cluster."""
+    """Start a node, its HTTP server and its background tasks. Return None if a signal arrived before it had joined."""
     dependencies = NodeDependencies(settings, certificates=certificates)
     if settings.rejoin:
         settings = dependencies.settings = prepare_rejoin(settings, dependencies)
@@ -185,14 +189,21 @@ async def _start(
     with gc_paused():
         node = Node(settings, dependencies)
     api = NodeApi(node)
-    server = await serve(api, certificates=certificates)
-    await _start_node(node)
-    return RunningNode(node, api, server)
+    clock = SystemClock()
+    background = BackgroundTasks(api, clock, certificates)
+    try:
+        server = await serve(api, background, clock, certificates)
+        await background.start()
+        await _start_node(node)
+    except BaseException:
+        await background.close()
+        raise
+    return RunningNode(node, api, server, background)
 
 
 async def _run(running: RunningNode, received: Signals, reporter: SystemdReporter) -> int:
     """Wait for a signal, or until the node must exit. Then stop the node and return the exit code."""
-    node, api, server = running
+    node, api, server, background = running
     gc_tuning = GcTuning()
     gc_tuning.start()
     free_memory_last()
@@ -224,6 +235,7 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
     else:
         await node.stop(leave=settings.leave_on_terminate and received.stopping.is_set())
         await server.close()
+    await background.close()
     gc_tuning.stop()
     if isinstance(node.driver.halt_error, DiskFull):
         return _exit_disk_full(node.driver.halt_error)
@@ -356,9 +368,6 @@ async def _apply_seed(api: NodeApi) -> None:
     """Apply the file of --seed if the cluster has no jobs. The check and the change are one atomic command."""
     if api.settings.seed is None:
         return
-    # Imported here because a node without a seed does not need it.
-    from peercron.http.routes.jobs_toml import seed_command
-
     command, logged = seed_command(api.settings.seed), ""
     while True:
         try:

@@ -1,1 +1,4 @@
-"""Findings of `peercron doctor` about this node. Those about the cluster are in `peercron.core.doctor`."""
+"""Finds probable mistakes: in this node for `peercron doctor`, and in a new job for its preview.
+
+The findings about the cluster are in `peercron.core.doctor`.
+"""

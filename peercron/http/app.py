@@ -3,33 +3,31 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator
 from types import ModuleType
 
-import aiohttp
 from aiohttp import web
 
-from peercron.background.alert_sender import send_alerts
-from peercron.background.dead_mans_switch import ping_watchers
-from peercron.background.history_copier import copy_history
-from peercron.background.outage_alerts import tell_outages
-from peercron.background.output_retention import remove_old_outputs
-from peercron.background.output_sender import send_outputs
-from peercron.background.problem_watcher import watch_problems
+from peercron.background.tasks import BackgroundTasks
 from peercron.clock import Clock, SystemClock
 from peercron.config.fields import nearest
 from peercron.config.settings import Settings
 from peercron.errors import ConfigError, Problem
-from peercron.execution.http_request import open_socket
-from peercron.execution.output_copies import OutputCopies
 from peercron.http.auth import TOKEN_SYNC, TokenSync, authorize
 from peercron.http.commit import check_idempotency_headers
 from peercron.http.connection_limits import CONNECTIONS, Connections, connections_max, watch_connection
-from peercron.http.disconnects import DISCONNECTS, DisconnectMonitor
 from peercron.http.errors import SERVER_LOG, BadRequest, handle_errors, tls_required_response
-from peercron.http.interfaces import CERTIFICATES, CLOCK, NODE, OUTPUT_COPIES
+from peercron.http.interfaces import (
+    BACKGROUND,
+    CERTIFICATES,
+    CLOCK,
+    LOCK_WAITERS,
+    NODE,
+    OUTPUT_COPIES,
+    PEERS,
+    QUEUE_WAITERS,
+    STATE_FEED,
+)
 from peercron.http.origin_and_host_checks import reject_cross_origin
-from peercron.http.outgoing_session import PEER_CONNECT_S, PEERS
 from peercron.http.request_parameters import Handler, Route, allows_stale, check_names
 from peercron.http.response import LAST_CHANGES, LastChanges, add_headers
 from peercron.http.routes import (
@@ -74,14 +72,14 @@ from peercron.http.routes.metrics import METRICS_REGISTRY, MetricsRegistry, coun
 from peercron.http.routes.openapi import OPENAPI, OpenApiContent
 from peercron.http.routes.snapshots import IN_PROGRESS
 from peercron.http.routes.websocket_requests import FRAME_CONNECTIONS, stop_frame_connections
-from peercron.http.shared_state_feed import STATE_FEED, StateFeed
 from peercron.http.subrequests import check_inner_request
 from peercron.net.acceptor import Acceptor
 from peercron.net.address import split_address
 from peercron.net.tls.certificates import NodeCertificates
-from peercron.node.lock_waiters import abandoned_waiters
+from peercron.node.lock_waiters import LockWaiters
 from peercron.node.port import NodePort
-from peercron.node.queue_waiters import queue_waiters
+from peercron.node.queue_waiters import WaitersByQueue
+from peercron.node.shared_state_feed import StateFeed
 
 #: Each module has a table ROUTES. The order matters only among routes with the same fixed path prefix: there, the first
 #: matching route handles the request.
@@ -133,7 +131,10 @@ SHUTDOWN_S = 0.5
 
 
 def make_app(
-    node: NodePort, clock: Clock | None = None, certificates: NodeCertificates | None = None
+    node: NodePort,
+    background: BackgroundTasks,
+    clock: Clock | None = None,
+    certificates: NodeCertificates | None = None,
 ) -> web.Application:
     """Return the application for a node. This starts no server."""
     app = web.Application(
@@ -143,12 +144,15 @@ def make_app(
     app[NODE] = node
     app[CLOCK] = clock or SystemClock()
     app[CERTIFICATES] = certificates
-    app[OUTPUT_COPIES] = OutputCopies(node.settings.data_dir, node.settings.output_bytes_max)
+    app[OUTPUT_COPIES] = background.output_copies
+    app[PEERS] = background.session
+    app[BACKGROUND] = background
+    app[LOCK_WAITERS] = LockWaiters(node, app[CLOCK])
+    app[QUEUE_WAITERS] = WaitersByQueue(node, app[CLOCK])
     app[LAST_CHANGES] = LastChanges()
     app[STATE_FEED] = StateFeed()
     app[METRICS_REGISTRY] = MetricsRegistry()
     app[NEXT_SLOTS] = NextSlots()
-    app[DISCONNECTS] = DisconnectMonitor()
     app[IN_PROGRESS] = Counter()
     app[OPENAPI] = OpenApiContent(ROUTES)
     app[TOKEN_SYNC] = TokenSync()
@@ -162,17 +166,12 @@ def make_app(
             app.router.add_route(route.method, route.path, _checked(route))
     app.on_response_prepare.append(add_headers)
     app.on_shutdown.append(stop_frame_connections)
-    app.cleanup_ctx.append(_peer_client)
-    app.cleanup_ctx.append(send_outputs)
-    app.cleanup_ctx.append(remove_old_outputs)
-    app.cleanup_ctx.append(send_alerts)
-    app.cleanup_ctx.append(watch_problems)
-    app.cleanup_ctx.append(tell_outages)
-    app.cleanup_ctx.append(ping_watchers)
-    app.cleanup_ctx.append(copy_history)
-    app.cleanup_ctx.append(queue_waiters)
-    app.cleanup_ctx.append(abandoned_waiters)
+    app.on_cleanup.append(_close_lock_waiters)
     return app
+
+
+async def _close_lock_waiters(app: web.Application) -> None:
+    app[LOCK_WAITERS].close()
 
 
 def _checked(route: Route) -> Handler:
@@ -205,17 +204,6 @@ def _compress(request: web.Request, response: web.Response) -> None:
         response.enable_compression()
 
 
-async def _peer_client(app: web.Application) -> AsyncIterator[None]:
-    """Create the HTTP client for requests to other nodes, alert channels and external watchers."""
-    # There is no total timeout, because another node may send the output of a followed run, with pauses of hours. If
-    # that node is gone, the keepalive of `open_socket` ends the connection.
-    timeout = aiohttp.ClientTimeout(total=None, sock_connect=PEER_CONNECT_S)
-    connector = aiohttp.TCPConnector(socket_factory=open_socket)
-    async with aiohttp.ClientSession(connector=connector, timeout=timeout) as session:
-        app[PEERS] = session
-        yield
-
-
 class Server:
     """The HTTP server of one node. It listens until it is closed."""
 
@@ -245,17 +233,22 @@ class Server:
         await self._runner.cleanup()
 
 
-async def serve(node: NodePort, clock: Clock | None = None, certificates: NodeCertificates | None = None) -> Server:
+async def serve(
+    node: NodePort,
+    background: BackgroundTasks,
+    clock: Clock | None = None,
+    certificates: NodeCertificates | None = None,
+) -> Server:
     """Start the server on `settings.http`, without TLS if there are no certificates.
 
     Raises:
         ConfigError: the address cannot be used.
 
-    >>> server = await serve(node)                # doctest: +SKIP
+    >>> server = await serve(node, background)    # doctest: +SKIP
     >>> await server.close()                      # doctest: +SKIP
     """
     settings = node.settings
-    runner = web.AppRunner(make_app(node, clock, certificates), shutdown_timeout=SHUTDOWN_S)
+    runner = web.AppRunner(make_app(node, background, clock, certificates), shutdown_timeout=SHUTDOWN_S)
     await runner.setup()
     server = Server(runner, settings, certificates)
     try:

@@ -3,51 +3,23 @@
 from __future__ import annotations
 
 import hashlib
-import logging
 from contextlib import suppress
 
 from aiohttp import web
 
-from peercron.core.apply.audit import DATA_CHANGES, change_of
 from peercron.core.command_result import Done
 from peercron.core.commands import Command, Once, RecordChange
-from peercron.core.commands.size_limits import oversize
 from peercron.core.limits import NAME_LENGTH_MAX
-from peercron.errors import OutcomeUnknown, ProposalError, Refused
+from peercron.errors import ProposalError
 from peercron.http.auth import caller_of
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import node_of
-from peercron.http.request_parameters import TIMEOUT_S
-from peercron.node.port import NodePort
+from peercron.node.commit import TIMEOUT_S, log_change, propose, wait_applied
 
-log = logging.getLogger(__name__)
-
-#: The name that is logged for an anonymous caller.
-ANYONE = "anyone"
 #: Maximum length of an Idempotency-Key. It leaves room for a suffix, such as "#2" for the second command of a request.
 IDEMPOTENCY_KEY_MAX = NAME_LENGTH_MAX - 8
 #: How many commands a request with an Idempotency-Key has proposed so far.
 COMMITS: web.RequestKey[int] = web.RequestKey("commits", int)
-
-
-async def propose(node: NodePort, command: Command, once: Once | None = None, by: str = "") -> Done:
-    """Propose a command, and log the change. `by` is the name of the caller.
-
-    Raises Refused if a field of the command is too large. Such a command never enters the Raft log.
-    """
-    if (refusal := oversize(command)) is not None:
-        raise Refused(*refusal)
-    done = await node.propose(command, TIMEOUT_S, once, by)
-    if log.isEnabledFor(logging.DEBUG) or type(command) not in DATA_CHANGES:
-        log_change(*change_of(command), by, is_data=type(command) in DATA_CHANGES)
-    return done
-
-
-def log_change(what: str, name: str, by: str, *, is_data: bool = False) -> None:
-    """Log who changed something. Changes of data are only logged at level debug, because programs make many of them."""
-    level = logging.DEBUG if is_data else logging.INFO
-    if log.isEnabledFor(level):
-        log.log(level, "changed", extra={"what": what, "object": name, "by": by or ANYONE})
 
 
 async def record_change(request: web.Request, what: str, name: str) -> None:
@@ -74,14 +46,6 @@ async def commit(request: web.Request, command: Command) -> Done:
     done = await propose(node, command, await once_of(request), caller_of(request))
     await wait_applied(node, done)
     return done
-
-
-async def wait_applied(node: NodePort, done: Done) -> None:
-    """Wait until this node has applied a committed command. Raises OutcomeUnknown if the node is too far behind."""
-    if node.state.index < done.index:
-        await node.wait_changed(done.index - 1, TIMEOUT_S)
-    if node.state.index < done.index:
-        raise OutcomeUnknown(f"committed as index {done.index}, but this node is too far behind to show the result")
 
 
 async def was_committed_before(request: web.Request) -> bool:

@@ -13,8 +13,8 @@ from aiohttp import web
 from aiohttp.http import HttpProcessingError
 
 from peercron.errors import Compacted, ConfigError, PeercronError, Problem
-from peercron.http.disconnects import ClientDisconnected
 from peercron.http.interfaces import node_of
+from peercron.node.disconnects import ClientDisconnected
 
 log = logging.getLogger(__name__)
 

@@ -1,16 +1,27 @@
-"""How a request handler finds the node and the clock."""
+"""How a request handler finds the node, the clock, and the other parts that all requests share."""
 
 from __future__ import annotations
 
+import aiohttp
 from aiohttp import web
 
+from peercron.background.tasks import BackgroundTasks
 from peercron.clock import Clock
 from peercron.execution.output_copies import OutputCopies
 from peercron.net.tls.certificates import NodeCertificates
+from peercron.node.lock_waiters import LockWaiters
 from peercron.node.port import NodePort
+from peercron.node.queue_waiters import WaitersByQueue
+from peercron.node.shared_state_feed import StateFeed
 
 NODE: web.AppKey[NodePort] = web.AppKey("node", NodePort)
 CLOCK: web.AppKey[Clock] = web.AppKey("clock", Clock)
+BACKGROUND: web.AppKey[BackgroundTasks] = web.AppKey("background", BackgroundTasks)
+LOCK_WAITERS: web.AppKey[LockWaiters] = web.AppKey("lock_waiters", LockWaiters)
+QUEUE_WAITERS: web.AppKey[WaitersByQueue] = web.AppKey("queue_waiters", WaitersByQueue)
+STATE_FEED: web.AppKey[StateFeed] = web.AppKey("state_feed", StateFeed)
+#: The HTTP client for requests to other nodes.
+PEERS: web.AppKey[aiohttp.ClientSession] = web.AppKey("peers", aiohttp.ClientSession)
 #: Copies of the output of attempts that ran on other nodes.
 OUTPUT_COPIES: web.AppKey[OutputCopies] = web.AppKey("output_copies", OutputCopies)
 #: The node's TLS certificates, or None if the node does not use TLS.

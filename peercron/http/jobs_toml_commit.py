@@ -4,24 +4,16 @@ from __future__ import annotations
 
 import hashlib
 import secrets
-from collections.abc import Iterator
 
 from aiohttp import web
 
 from peercron.core.command_result import Done
 from peercron.core.commands import AdoptJobs, ApplyJobs, StageJobs
 from peercron.core.feature_level import SINCE
-from peercron.core.model.job_file_uploads import JobsPart
-from peercron.core.model.jobs import Definition
 from peercron.http.commit import commit, idempotency_key
 from peercron.http.interfaces import node_of
-from peercron.http.response import list_cooperatively
-
-#: Maximum number of jobs in one part of a job file. Checking this many takes a few milliseconds. A check that blocked
-#: the node for an election timeout would make the cluster elect a new leader.
-JOBS_PER_PART = 250
-#: Maximum size of a part, which must fit into one entry of the log.
-PART_BYTES_MAX = 512 * 1024
+from peercron.jobspec.commands import parts_of
+from peercron.node.cooperative_iteration import list_cooperatively
 
 
 async def commit_job_file(request: web.Request, command: ApplyJobs) -> Done:
@@ -29,7 +21,7 @@ async def commit_job_file(request: web.Request, command: ApplyJobs) -> Done:
 
     If the cluster's feature level does not support StageJobs yet, the whole file must fit into one command.
     """
-    parts = await list_cooperatively(_parts(command))
+    parts = await list_cooperatively(parts_of(command))
     if len(parts) < 2 or node_of(request).state.level < SINCE[StageJobs]:
         return await commit(request, command)
     key = idempotency_key(request)
@@ -39,21 +31,3 @@ async def commit_job_file(request: web.Request, command: ApplyJobs) -> Done:
     for part in parts:
         await commit(request, StageJobs(file_id, part))
     return await commit(request, AdoptJobs(file_id, len(parts), command.prune_owner))
-
-
-def _parts(command: ApplyJobs) -> Iterator[JobsPart]:
-    """Split the jobs of a file into parts, each with a limited number of jobs and bytes."""
-    paused, jobs, size, number = dict(command.paused), list[Definition](), 0, 0
-    for definition in command.definitions:
-        # Estimate the size from the repr. That is safe, because the encoded definition is shorter.
-        added = len(repr(definition).encode("utf-8", "surrogatepass"))
-        if jobs and (len(jobs) == JOBS_PER_PART or size + added > PART_BYTES_MAX):
-            yield _part(number, jobs, paused)
-            jobs, size, number = [], 0, number + 1
-        jobs.append(definition)
-        size += added
-    yield _part(number, jobs, paused)
-
-
-def _part(number: int, jobs: list[Definition], paused: dict[str, bool]) -> JobsPart:
-    return JobsPart(number, tuple(jobs), tuple([(job.key, paused[job.key]) for job in jobs if job.key in paused]))

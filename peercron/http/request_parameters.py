@@ -20,10 +20,9 @@ from peercron.errors import ConfigError, Problem
 from peercron.http.auth import authorize_again
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import node_of
+from peercron.node.commit import TIMEOUT_S
 from peercron.units import parse_duration_ms, parse_instant_ms
 
-#: How long a request waits for the cluster. After that the outcome of a write is unknown.
-TIMEOUT_S = 5.0
 READ_PARAMETERS = frozenset({"consistency"})
 BLOCKING_PARAMETERS = READ_PARAMETERS | {"index", "wait"}
 DEFAULT_NAMESPACE = "default"

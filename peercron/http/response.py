@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from inspect import isawaitable
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from aiohttp import web
@@ -18,15 +18,12 @@ from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.request_parameters import fresh_state, query_duration_ms, query_integer
 from peercron.node.port import NodePort
 
-T = TypeVar("T")
 WAIT_MS = 30_000
 WAIT_MS_MAX = 600_000
 #: After a change, a blocking read waits this long before it builds its response again. This saves CPU time.
 COALESCE_S = 0.05
 #: How many resources `LastChanges` remembers.
 RESOURCES_MAX = 4_096
-#: A computation lets other tasks run after it has kept the event loop busy for this time.
-TIME_SLICE_S = 0.005
 
 #: Builds the JSON of a response from the current state. May be a coroutine function, for responses that take long to
 #: build.
@@ -96,26 +93,6 @@ def cacheable_response(request: web.Request, body: bytes, etag: str, content_typ
         return web.Response(status=304, headers=headers)
     charset = "utf-8" if content_type.startswith("text/") else None
     return web.Response(body=body, content_type=content_type, charset=charset, headers=headers)
-
-
-async def iterate_cooperatively(items: Iterable[T]) -> AsyncIterator[T]:
-    """Yield the items, and let other tasks run every few milliseconds.
-
-    The cluster state may change between two items. Its rows are immutable, but its tables are not, so copy a table
-    before iterating over it.
-    """
-    loop = asyncio.get_running_loop()
-    until_s = loop.time() + TIME_SLICE_S
-    for item in items:
-        yield item
-        if loop.time() > until_s:
-            await asyncio.sleep(0)
-            until_s = loop.time() + TIME_SLICE_S
-
-
-async def list_cooperatively(items: Iterable[T]) -> list[T]:
-    """Return the items as a list. As with `iterate_cooperatively`, other tasks run in between."""
-    return [item async for item in iterate_cooperatively(items)]
 
 
 def encoded(rows: Iterable[Any]) -> Iterator[msgspec.Raw]:

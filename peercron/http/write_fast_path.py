@@ -25,15 +25,16 @@ from peercron.core.commands import Once, PutKey, ReleaseLock
 from peercron.core.model.tokens import Scope
 from peercron.errors import Refused
 from peercron.http.auth import CALLER, REQUIRED_SCOPE, TOKEN_SYNC, authorize_again, caller_of
-from peercron.http.commit import IDEMPOTENCY_KEY_MAX, digest_of_request, propose, wait_applied
+from peercron.http.commit import IDEMPOTENCY_KEY_MAX, digest_of_request
 from peercron.http.errors import handle_errors
 from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.response import revision_etag
 from peercron.http.routes.locks import acquire, is_accepted
 from peercron.http.routes.metrics import METRICS_REGISTRY
-from peercron.http.shared_state_feed import is_json
 from peercron.http.subrequests import InnerRequest
+from peercron.node.commit import propose, wait_applied
 from peercron.node.port import NodePort
+from peercron.node.shared_state_feed import is_json
 
 JSON: Final = "application/json"
 

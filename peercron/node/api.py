@@ -1,4 +1,4 @@
-"""The interface of a node for HTTP: reads and writes of the replicated state, status, and questions about this node."""
+"""Implements `NodePort`: reads and writes of the replicated state, status, and questions about this node."""
 
 from __future__ import annotations
 

@@ -8,21 +8,16 @@ granted the lock, and removes them when their client has disconnected.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from typing import Final
 
-from aiohttp import web
-
+from peercron.clock import Clock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import AcquireLock, ForsakeLock
 from peercron.core.commands.locks import Granted, Waiting, lock_result
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused
-from peercron.http.auth import caller_of
-from peercron.http.commit import propose
-from peercron.http.disconnects import DISCONNECTS, ClientDisconnected, is_disconnected
-from peercron.http.interfaces import CLOCK, NODE, node_of
-from peercron.http.request_parameters import TIMEOUT_S
+from peercron.node.commit import TIMEOUT_S, propose
+from peercron.node.disconnects import ClientDisconnected, DisconnectMonitor, IsAbandoned
 from peercron.node.port import NodePort
 
 #: How long a waiter keeps its place after its client has disconnected. Within this time, the client can send the
@@ -47,6 +42,9 @@ class LockRequest:
     wait_s: float
     #: True: the client sent the field `request` or an Idempotency-Key. So it can repeat the request after a disconnect.
     is_repeatable: bool
+    is_abandoned: IsAbandoned
+    #: Name of the caller, for the audit log.
+    by: str = ""
 
     @property
     def key(self) -> str:
@@ -67,25 +65,43 @@ class HeldLock:
     left_ms: int
 
 
-async def acquire_lock(request: web.Request, lock_request: LockRequest) -> HeldLock:
-    """Acquire the lock, and wait for it as long as the request says.
+class LockWaiters:
+    """Serves the requests for locks that arrive at one node."""
 
-    Raises:
-        Refused: for example with the code locked (the wait timed out), deadlock, or stale_session (the client should
-            try again).
-        NoLeader, Busy: the request was not carried out.
-        OutcomeUnknown: the request may have entered the queue, and the lock may have been granted.
-        ClientDisconnected: the client disconnected while waiting. Its waiter is removed in the background.
-    """
-    return await _LockAcquisition(request, lock_request).run()
+    def __init__(self, node: NodePort, clock: Clock) -> None:
+        self._node, self._clock = node, clock
+        self._disconnects, self._abandoned = DisconnectMonitor(), AbandonedWaiters(node)
+
+    async def acquire(self, lock_request: LockRequest) -> HeldLock:
+        """Acquire the lock, and wait for it as long as the request says.
+
+        Raises:
+            Refused: for example with the code locked (the wait timed out), deadlock, or stale_session (the client
+                should try again).
+            NoLeader, Busy: the request was not carried out.
+            OutcomeUnknown: the request may have entered the queue, and the lock may have been granted.
+            ClientDisconnected: the client disconnected while waiting. Its waiter is removed in the background.
+        """
+        return await _LockAcquisition(self._node, self._clock, self._disconnects, self._abandoned, lock_request).run()
+
+    def close(self) -> None:
+        """Stop removing abandoned waiters."""
+        self._abandoned.close()
 
 
 class _LockAcquisition:
     """Acquires a lock for one request."""
 
-    def __init__(self, request: web.Request, lock_request: LockRequest) -> None:
-        self._request, self._lock_request = request, lock_request
-        self._node, self._clock = node_of(request), request.app[CLOCK]
+    def __init__(
+        self,
+        node: NodePort,
+        clock: Clock,
+        disconnects: DisconnectMonitor,
+        abandoned: AbandonedWaiters,
+        lock_request: LockRequest,
+    ) -> None:
+        self._disconnects, self._abandoned, self._lock_request = disconnects, abandoned, lock_request
+        self._node, self._clock = node, clock
         self._started_s = self._clock.monotonic()
 
     async def run(self) -> HeldLock:
@@ -106,7 +122,7 @@ class _LockAcquisition:
             member, session = _session_of(self._node)
             try:
                 command = replace(self._lock_request.command, member=member, session=session)
-                return lock_result(await propose(self._node, command, by=caller_of(self._request)))
+                return lock_result(await propose(self._node, command, by=self._lock_request.by))
             except Refused as error:
                 if error.code != "not_ready" or (member, session) == _session_of(self._node):
                     raise
@@ -125,14 +141,14 @@ class _LockAcquisition:
         try:
             while self._is_in_queue(waiting):
                 granted = self._wait_for_grant(waiting, max(0.0, until_s - self._clock.monotonic()))
-                if not await self._request.app[DISCONNECTS].run(self._request, granted):
+                if not await self._disconnects.run(lock_request.is_abandoned, granted):
                     return await self._leave_queue(leave)
-            if is_disconnected(self._request):
+            if lock_request.is_abandoned():
                 raise ClientDisconnected
         except ClientDisconnected:
             await asyncio.sleep(RECONNECT_S if lock_request.is_repeatable else 0)
             # If the lock is granted meanwhile, it must be released, because nobody will use it.
-            self._request.app[ABANDONED_WAITERS].remove(replace(leave, release=True))
+            self._abandoned.remove(replace(leave, release=True))
             raise
         token = _granted_token(self._node.state, lock_request)
         is_ours = self._node.state.lock_grants[lock_request.key][token].served == waiting.asked_index
@@ -159,7 +175,7 @@ class _LockAcquisition:
         try:
             done = await node.propose(leave, TIMEOUT_S)
         except (NoLeader, Busy, OutcomeUnknown):
-            self._request.app[ABANDONED_WAITERS].remove(replace(leave, release=True))
+            self._abandoned.remove(replace(leave, release=True))
             raise
         if done.value:
             return Granted(int(done.value), is_new=False)
@@ -231,13 +247,3 @@ class AbandonedWaiters:
                 await asyncio.sleep(RETRY_PAUSE_S)
             else:
                 return
-
-
-ABANDONED_WAITERS: web.AppKey[AbandonedWaiters] = web.AppKey("abandoned_waiters", AbandonedWaiters)
-
-
-async def abandoned_waiters(app: web.Application) -> AsyncIterator[None]:
-    """Create the server's `AbandonedWaiters` for `app.cleanup_ctx`, and cancel its tasks when the server stops."""
-    app[ABANDONED_WAITERS] = AbandonedWaiters(app[NODE])
-    yield
-    app[ABANDONED_WAITERS].close()

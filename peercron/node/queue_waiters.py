@@ -11,21 +11,18 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from aiohttp import web
-
 from peercron.clock import Clock
+from peercron.core.command_result import Done
 from peercron.core.commands import NackItems, ReceiveItems
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError
-from peercron.http.commit import commit, was_committed_before
-from peercron.http.disconnects import is_disconnected
-from peercron.http.interfaces import CLOCK, NODE, node_of
-from peercron.http.request_parameters import TIMEOUT_S
+from peercron.node.commit import TIMEOUT_S
+from peercron.node.disconnects import IsAbandoned
 from peercron.node.port import NodePort
 
 #: How long a receiver pauses after a failed try to take an item, for example when another node was faster.
@@ -145,17 +142,17 @@ class QueueWaiters:
 
 
 class WaitersByQueue:
-    """Keeps one `QueueWaiters` object per queue for a server. Each object exists only while a request uses it."""
+    """Keeps one `QueueWaiters` object per queue for a node. Each object exists only while a request uses it."""
 
     def __init__(self, node: NodePort, clock: Clock) -> None:
-        self._node, self._clock = node, clock
+        self.node, self.clock = node, clock
         #: Key of the queue -> (its waiters, how many requests use them).
         self._waiters: dict[str, tuple[QueueWaiters, int]] = {}
 
     def acquire(self, key: str) -> QueueWaiters:
         """Return the waiters of a queue. Call `release` when the request is done."""
         waiters, users = self._waiters.get(key, (None, 0))
-        waiters = waiters or QueueWaiters(self._node, self._clock, key)
+        waiters = waiters or QueueWaiters(self.node, self.clock, key)
         self._waiters[key] = waiters, users + 1
         return waiters
 
@@ -168,13 +165,17 @@ class WaitersByQueue:
             waiters.close()
 
 
-QUEUE_WAITERS: web.AppKey[WaitersByQueue] = web.AppKey("queue_waiters", WaitersByQueue)
+@dataclass(frozen=True, slots=True)
+class ReceiveRequest:
+    """A parsed request to receive items."""
 
-
-async def queue_waiters(app: web.Application) -> AsyncIterator[None]:
-    """Create the server's `WaitersByQueue`, for `app.cleanup_ctx`."""
-    app[QUEUE_WAITERS] = WaitersByQueue(app[NODE], app[CLOCK])
-    yield
+    command: ReceiveItems
+    wait_s: float
+    #: Proposes a command for this request, and waits until this node has applied it.
+    commit: Callable[[ReceiveItems], Awaitable[Done]]
+    #: Tells whether an earlier try of this request has already committed its next command.
+    was_committed_before: Callable[[], Awaitable[bool]]
+    is_abandoned: IsAbandoned
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,8 +188,8 @@ class _Received:
     is_lost: bool = False
 
 
-async def receive_items(request: web.Request, command: ReceiveItems, wait_s: float) -> int | None:
-    """Receive items, and wait up to `wait_s` for the first one.
+async def receive_items(queues: WaitersByQueue, request: ReceiveRequest) -> int | None:
+    """Receive items, and wait up to `request.wait_s` for the first one.
 
     Returns:
         The token of the delivery, or None if the queue had no item for this request or the client has disconnected.
@@ -197,22 +198,23 @@ async def receive_items(request: web.Request, command: ReceiveItems, wait_s: flo
         NoLeader, Busy, Refused: nothing was received.
         OutcomeUnknown: items may have been handed out; they come back after their visibility timeout.
     """
-    key, clock = f"{command.namespace}/{command.name}", request.app[CLOCK]
-    deadline_s, was_woken, was_lost = clock.monotonic() + wait_s, False, False
-    waiters = request.app[QUEUE_WAITERS].acquire(key)
+    node, clock, command = queues.node, queues.clock, request.command
+    key = f"{command.namespace}/{command.name}"
+    deadline_s, was_woken, was_lost = clock.monotonic() + request.wait_s, False, False
+    waiters = queues.acquire(key)
     try:
         # If the client is retrying this request, an earlier try may have received items already. Return those.
-        while await was_committed_before(request):
+        while await request.was_committed_before():
             waiters.reserve(command.most)
-            if token := (await _receive(request, command, waiters)).token:
+            if token := (await _receive(node, request, waiters)).token:
                 return token
-        while not is_disconnected(request):
+        while not request.is_abandoned():
             left_s = deadline_s - clock.monotonic()
             if waiters.has_free_item():
                 waiters.reserve(command.most)
             elif left_s <= 0 or not await waiters.wait(command.most, left_s, in_front=was_woken):
-                return await _receive_at_timeout(request, command, waiters)
-            received = await _receive(request, command, waiters)
+                return await _receive_at_timeout(node, request, waiters)
+            received = await _receive(node, request, waiters)
             if received.token:
                 return received.token
             was_woken, was_lost = True, was_lost or received.is_lost
@@ -222,40 +224,40 @@ async def receive_items(request: web.Request, command: ReceiveItems, wait_s: flo
             raise OutcomeUnknown(f"{DELIVERY_LOST}; then: {error}") from error
         raise
     finally:
-        request.app[QUEUE_WAITERS].release(key)
+        queues.release(key)
     return None
 
 
-async def _receive_at_timeout(request: web.Request, command: ReceiveItems, waiters: QueueWaiters) -> int | None:
+async def _receive_at_timeout(node: NodePort, request: ReceiveRequest, waiters: QueueWaiters) -> int | None:
     """Make a last try when the wait is over, so that the response does not wrongly report an empty queue.
 
     The last items may be reserved for other requests. The commands of those requests can still fail, so this request
     tries to receive the items too.
     """
-    await node_of(request).read_barrier(TIMEOUT_S)
+    await node.read_barrier(TIMEOUT_S)
     if not waiters.has_item():
         return None
-    waiters.reserve(command.most)
-    received = await _receive(request, command, waiters)
+    waiters.reserve(request.command.most)
+    received = await _receive(node, request, waiters)
     if received.is_lost:
         raise OutcomeUnknown(DELIVERY_LOST)
     return received.token or None
 
 
-async def _receive(request: web.Request, command: ReceiveItems, waiters: QueueWaiters) -> _Received:
+async def _receive(node: NodePort, request: ReceiveRequest, waiters: QueueWaiters) -> _Received:
     """Propose the command, and end the reservation that the caller made for it.
 
     If the client has disconnected meanwhile, the items return to the queue at once. Such a delivery does not count
     towards the queue's `max_attempts`.
     """
-    node = node_of(request)
+    command = request.command
     try:
-        if is_disconnected(request):
+        if request.is_abandoned():
             return _Received(is_lost=True)
-        token = int((await commit(request, command)).value or 0)
+        token = int((await request.commit(command)).value or 0)
     finally:
         waiters.end_reservation(command.most)
-    if token in node.state.deliveries and is_disconnected(request):
+    if token in node.state.deliveries and request.is_abandoned():
         with suppress(ProposalError):  # if this fails, the visibility timeout returns the items
             await node.propose(NackItems(token, unseen=True), TIMEOUT_S)
         return _Received(is_lost=True)

@@ -9,19 +9,15 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
+from collections.abc import AsyncIterable
 from dataclasses import dataclass
 from typing import Final
-
-from aiohttp import web
 
 from peercron.core.apply.audit import change_of
 from peercron.core.command_result import Done
 from peercron.core.commands import AbandonRestore, AdoptSnapshot, BeginRestore, Command, EndRuns, StageSnapshot
-from peercron.core.limits import RESTORE_BYTES_MAX
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused, SnapshotDamaged
-from peercron.http.commit import log_change
-from peercron.http.errors import BadRequest
-from peercron.http.request_parameters import TIMEOUT_S
+from peercron.node.commit import TIMEOUT_S, log_change
 from peercron.node.port import NodePort
 from peercron.units import counted
 from peercron.wire.snapshot_file import DIGEST_BYTES, Header, SnapshotFileReader
@@ -29,8 +25,6 @@ from peercron.wire.snapshot_parts_reader import snapshot_check
 
 log = logging.getLogger(__name__)
 
-#: An upload that sends nothing for this long is aborted.
-READ_TIMEOUT_S: Final = 60.0
 #: How many parts of the snapshot are proposed at the same time. Each part blocks the event loop of every member for a
 #: few milliseconds.
 PARTS_AT_ONCE: Final = 2
@@ -58,22 +52,17 @@ class SnapshotUpload:
         return self.digest.hex()
 
 
-async def receive_snapshot(request: web.Request) -> SnapshotUpload:
-    """Read the file in the request body to its end, and verify it.
+async def receive_snapshot(pieces: AsyncIterable[bytes]) -> SnapshotUpload:
+    """Read a snapshot file to its end, and verify it.
 
     Raises:
         SnapshotDamaged: the file is damaged, or is not a snapshot.
         SnapshotTooNew: a newer release has written the file.
-        BadRequest: the file is too large, or the upload stopped.
     """
-    reader, content, flaw, size = SnapshotFileReader(), snapshot_check(), None, 0
+    reader, content, flaw = SnapshotFileReader(), snapshot_check(), None
     parts: list[bytes] = []
     digest = hashlib.blake2b(digest_size=DIGEST_BYTES)
-    while piece := await _next_piece(request):
-        size += len(piece)
-        if size > RESTORE_BYTES_MAX:
-            message = f"must be at most {RESTORE_BYTES_MAX} bytes"
-            raise BadRequest("body", message, code="too_large", status=413)
+    async for piece in pieces:
         try:
             # Keep reading after an error, because the client reads the response only after sending the whole file.
             new_parts = reader.feed(piece) if flaw is None else []
@@ -89,16 +78,6 @@ async def receive_snapshot(request: web.Request) -> SnapshotUpload:
         raise flaw
     header = reader.finish()  # check the checksum first, because errors in the content of a damaged file mean nothing
     return SnapshotUpload(header, tuple(parts), digest.digest(), content.finish().level)
-
-
-async def _next_piece(request: web.Request) -> bytes:
-    """Return the next bytes of the body, or b"" at its end."""
-    try:
-        async with asyncio.timeout(READ_TIMEOUT_S):
-            return await request.content.readany()
-    except TimeoutError:
-        message = f"the upload stopped: no data for {READ_TIMEOUT_S:g} s; send it again"
-        raise BadRequest("body", message, status=408) from None
 
 
 async def restore_snapshot(node: NodePort, upload: SnapshotUpload, *, force: bool, by: str = "") -> Done:

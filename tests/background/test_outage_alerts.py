@@ -9,9 +9,10 @@ import pytest
 
 from peercron.alerts.mail import MailSettings
 from peercron.alerts.senders import Outbox
-from peercron.background.outage_alerts import NEXT_NODE_S, OUTAGE_ALERTS, RETRY_S, TOLD_AFTER_S, OutageAlerts
+from peercron.background.outage_alerts import NEXT_NODE_S, RETRY_S, TOLD_AFTER_S, OutageAlerts
 from peercron.core.commands import OpenSession, RouteAlerts, SetChannel
 from peercron.core.model.alerts import ChannelKind
+from peercron.http.interfaces import BACKGROUND
 from tests.core.builders import info
 from tests.http.conftest import Site
 
@@ -98,6 +99,6 @@ async def test_the_next_node_reports_an_outage_only_if_the_first_has_not(
         return before | {"members": rows}
 
     monkeypatch.setattr(site.node, "status", status)
-    site.app[OUTAGE_ALERTS].told = ("ops",) if first_has_told else ()
+    site.app[BACKGROUND].outage_alerts.told = ("ops",) if first_has_told else ()
     assert await outage.pass_time(TOLD_AFTER_S + NEXT_NODE_S - 1) == []
     assert len(await outage.pass_time(1)) == (0 if first_has_told else 1)

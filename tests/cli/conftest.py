@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 import pytest
 from click.testing import CliRunner, Result
 
+from peercron.background.tasks import BackgroundTasks
 from peercron.cli.root import cli
 from peercron.clock import ManualClock
 from peercron.config.settings import load
@@ -73,16 +74,20 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
     thread = threading.Thread(target=loop.run_forever)
     thread.start()
 
-    async def start() -> tuple[FakeNode, Any]:
+    async def start() -> tuple[FakeNode, Any, BackgroundTasks]:
         peer = f"127.0.0.1:{free_port()}"
         settings = load({"peers": peer, "self": peer, "name": "n1", "http": f"127.0.0.1:{free_port()}"}, {})
         node = FakeNode(settings, ClusterState(), tmp_path)
         await node.do(OpenSession(MemberInfo("id-n1", "n1", peer, settings.http, "east", level=LEVEL), 1))
-        return node, await serve(node, ManualClock(wall_ms=NOW_MS))
+        clock = ManualClock(wall_ms=NOW_MS)
+        background = BackgroundTasks(node, clock)
+        await background.start()
+        return node, await serve(node, background, clock), background
 
-    node, server = asyncio.run_coroutine_threadsafe(start(), loop).result(10)
+    node, server, background = asyncio.run_coroutine_threadsafe(start(), loop).result(10)
     yield Shell(node, server.url, loop)
     asyncio.run_coroutine_threadsafe(server.close(), loop).result(10)
+    asyncio.run_coroutine_threadsafe(background.close(), loop).result(10)
     node.history.file.close()
     loop.call_soon_threadsafe(loop.stop)
     thread.join()

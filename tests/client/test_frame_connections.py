@@ -22,10 +22,10 @@ from peercron.client.request_encoding import Request
 from peercron.core.commands import CreateToken, ExpireLease, ReleaseLock, RevokeToken
 from peercron.core.model.tokens import Scope
 from peercron.errors import Busy, ConfigError, LeaseLost, OutcomeUnknown, Refused
-from peercron.http import app, disconnects
+from peercron.http import app
 from peercron.http.app import ROUTES
 from peercron.http.routes import websocket_requests as server_frames
-from peercron.node import lock_waiters
+from peercron.node import disconnects, lock_waiters
 from tests.client.frame_connections import frames_to, requests_of
 from tests.http.conftest import Site, StartSite
 

@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 
+from peercron.background.tasks import BackgroundTasks
 from peercron.client import Client, Delivery, Item, Lock, Queue, SyncClient, SyncLock, SyncQueue
 from peercron.client.jobs import Jobs
 from peercron.client.loop_thread import LoopThread, _cancel_or_undo, iterate
@@ -50,11 +51,14 @@ def url(loop_thread: LoopThread, tmp_path: Path) -> Iterator[str]:
         node = FakeNode(settings, ClusterState(), tmp_path)
         info = MemberInfo("id-n1", "n1", peer, settings.http_advertised, level=LEVEL)
         await node.do(OpenSession(info, 1))
-        return await serve(node, ManualClock(wall_ms=NOW_MS))
+        clock = ManualClock(wall_ms=NOW_MS)
+        background = BackgroundTasks(node, clock)
+        return await serve(node, background, clock), background
 
-    server = loop_thread.call(begin())
+    server, background = loop_thread.call(begin())
     yield server.url
     loop_thread.call(server.close())
+    loop_thread.call(background.close())
 
 
 #: This program exits without releasing its two locks. Before that, it forks a child, which exits at once.

@@ -14,8 +14,8 @@ from prometheus_client.core import Metric
 
 from peercron.config.settings import load
 from peercron.core.cluster_state import ClusterState
-from peercron.http.metrics.node import all_metrics
 from peercron.http.routes.metrics import MetricsRegistry
+from peercron.metrics.node import all_metrics
 from tests.http.conftest import NOW_MS, FakeNode
 from tests.style.project_tools import ROOT
 

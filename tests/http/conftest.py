@@ -16,6 +16,7 @@ import pytest
 from aiohttp import web
 
 from peercron.background import alert_sender, dead_mans_switch, outage_alerts, problem_watcher
+from peercron.background.tasks import BackgroundTasks
 from peercron.clock import ManualClock
 from peercron.config.settings import Settings, load
 from peercron.core.apply import apply
@@ -286,7 +287,11 @@ async def start_site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIt
             await node.do(OpenSession(info, 1))
             clock = ManualClock(wall_ms=NOW_MS)
             stack.callback(node.history.file.close)
-            server = await serve(node, clock, NodeCertificates.of(settings))
+            certificates = NodeCertificates.of(settings)
+            background = BackgroundTasks(node, clock, certificates)
+            stack.push_async_callback(background.close)
+            server = await serve(node, background, clock, certificates)
+            await background.start()
             stack.push_async_callback(server.close)
             return Site(node, server.url, session, clock, server.app)
 

@@ -94,7 +94,9 @@ async def test_a_change_during_a_long_list_is_new_for_the_next_request(
     for n in range(20):
         await site.put_job(f"job-{n:02d}")
     index, view = site.node.state.index, jobs.job_view
-    monkeypatch.setattr("peercron.http.response.TIME_SLICE_S", -1.0)  # the server pauses after each job of the list
+    monkeypatch.setattr(
+        "peercron.node.cooperative_iteration.TIME_SLICE_S", -1.0
+    )  # the server pauses after each job of the list
 
     def meddle() -> None:
         apply(site.node.state, DeleteJob("default/job-19"), NOW_MS)

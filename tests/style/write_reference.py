@@ -21,11 +21,11 @@ from peercron.config.fields import FIELDS
 from peercron.config.settings import load
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_statistics import Statistics
-from peercron.http.metrics.cluster import cluster_metrics
-from peercron.http.metrics.node import all_metrics
 from peercron.http.openapi.errors import STATUSES, codes_of
 from peercron.http.openapi.tags import TAG_OF
 from peercron.http.routes.metrics import MetricsRegistry
+from peercron.metrics.cluster import cluster_metrics
+from peercron.metrics.node import all_metrics
 from tests.http.conftest import NOW_MS, FakeNode
 from tests.http.openapi_check import DOCUMENT
 from tests.style.project_tools import ROOT

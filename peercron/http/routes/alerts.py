@@ -11,8 +11,6 @@ from aiohttp import web
 from peercron.alerts.mail import invalid_address
 from peercron.alerts.message import example
 from peercron.alerts.senders import NotSent, send
-from peercron.background.alert_sender import outbox_of
-from peercron.background.outage_alerts import OUTAGE_ALERTS
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import DeleteChannel, RouteAlerts, SetChannel, SilenceAlerts
 from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, Problem, ProblemKind
@@ -23,7 +21,7 @@ from peercron.core.views.json_rows import instant
 from peercron.errors import Refused
 from peercron.http.body_fields import read_fields
 from peercron.http.commit import commit
-from peercron.http.interfaces import CLOCK, node_of
+from peercron.http.interfaces import BACKGROUND, CLOCK, node_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state
 from peercron.http.response import json_response
 
@@ -59,7 +57,7 @@ async def list_alerts(request: web.Request) -> web.Response:
             "alerts": [_problem_view(row, untold) for row in rows],
             "cluster": list(state.cluster_alerts),
             "silences": silences,
-            "outage_told": bool(request.app[OUTAGE_ALERTS].told),
+            "outage_told": bool(request.app[BACKGROUND].outage_alerts.told),
         }
     )
 
@@ -142,7 +140,7 @@ async def test_channel(request: web.Request) -> web.Response:
         raise Refused("not_found", f"there is no channel {name}")
     message = example(node.settings.cluster, name, request.app[CLOCK].wall_ms())
     try:
-        answer, sent = await send(outbox_of(node, request.app), channel, message), True
+        answer, sent = await send(request.app[BACKGROUND].outbox, channel, message), True
     except NotSent as error:
         answer, sent = str(error), False
     return json_response({"channel": name, "node": node.name, "sent": sent, "answer": answer})

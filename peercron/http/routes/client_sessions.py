@@ -13,8 +13,9 @@ from peercron.errors import Refused
 from peercron.http.body_fields import read_fields
 from peercron.http.commit import commit, was_committed_before
 from peercron.http.interfaces import node_of
-from peercron.http.request_parameters import BLOCKING_PARAMETERS, TIMEOUT_S, Route
+from peercron.http.request_parameters import BLOCKING_PARAMETERS, Route
 from peercron.http.response import blocking_response, json_response
+from peercron.node.commit import TIMEOUT_S
 
 TTL_MS = 30_000
 

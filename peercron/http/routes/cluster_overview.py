@@ -15,10 +15,11 @@ from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.views import json_rows as views
 from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_integer
-from peercron.http.response import iterate_cooperatively, json_response
+from peercron.http.response import json_response
 from peercron.http.routes.events import event_view
 from peercron.http.routes.locks import lock_view
 from peercron.http.routes.queues import queue_view
+from peercron.node.cooperative_iteration import iterate_cooperatively
 
 ROWS: Final = 10
 ROWS_MAX: Final = 100

@@ -8,7 +8,6 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from peercron.background.output_sender import OUTPUT_MAILER
 from peercron.core.doctor.alerts import of_channels, of_missing_channels, of_problems
 from peercron.core.doctor.finding import Finding, Severity
 from peercron.core.doctor.flows import of_flows
@@ -20,9 +19,10 @@ from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.doctor.certificates import certificate_findings
 from peercron.doctor.node import node_findings
 from peercron.http.errors import BadRequest
-from peercron.http.interfaces import CERTIFICATES, CLOCK, node_of
+from peercron.http.interfaces import BACKGROUND, CERTIFICATES, CLOCK, node_of
 from peercron.http.request_parameters import Route
-from peercron.http.response import iterate_cooperatively, json_response
+from peercron.http.response import json_response
+from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.port import NodePort
 
 #: Maximum number of listed findings of one check. If there are more, one additional finding says how many more.
@@ -37,7 +37,7 @@ async def doctor(request: web.Request) -> web.Response:
         raise BadRequest("query.scope", f"{scope!r}: must be {' or '.join(SCOPES)}")
     node, now_ms = node_of(request), request.app[CLOCK].wall_ms()
     findings = list(certificate_findings(f"node {node.name}", request.app[CERTIFICATES], now_ms))
-    findings += request.app[OUTPUT_MAILER].findings(now_ms)
+    findings += request.app[BACKGROUND].output_sender.mailer.findings(now_ms)
     counts: Counter[str] = Counter()
     async for finding in iterate_cooperatively(_all_findings(node, now_ms, whole_cluster=scope == "all")):
         if finding is not None:

@@ -18,11 +18,12 @@ from peercron.core.views.json_rows import instant
 from peercron.errors import JobNotFound
 from peercron.history.queries import Window, following_slot, incidents, is_known, slots_of_job
 from peercron.http.errors import BadRequest
-from peercron.http.history_queries import missing, now_ms
+from peercron.http.history_periods import now_ms
 from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state
 from peercron.http.response import json_response
 from peercron.http.routes.jobs import JOB, job_key
+from peercron.node.history_queries import missing
 from peercron.text.past_instant_parser import past_instant
 
 #: Latest year that a request may name. Python's dates end in 9999, and one spare year is needed: the next slot, or the

@@ -24,7 +24,7 @@ from peercron.errors import ConfigError, NoLeader, OutcomeUnknown, Problem, Refu
 from peercron.execution.shepherd.environment import Unresolved, resolve
 from peercron.http.auth import CALLER, authorize, caller_of
 from peercron.http.body_fields import json_body, parse_json, read_fields
-from peercron.http.commit import commit, propose, was_committed_before
+from peercron.http.commit import commit, was_committed_before
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.origin_and_host_checks import check_host
@@ -42,6 +42,7 @@ from peercron.http.webhook_bodies import (
 )
 from peercron.http.webhook_signatures import NOT_SIGNED, SIGNATURE_HEADERS, flaw_of_signature
 from peercron.jobspec.params import read_params
+from peercron.node.commit import propose
 
 #: GitHub sends this event when the webhook is created. It only tests the connection, so it starts no run.
 PING: Final = "ping"

@@ -34,7 +34,8 @@ from peercron.http.request_parameters import (
     query_integer,
     with_namespace,
 )
-from peercron.http.response import blocking_response, json_response, list_cooperatively
+from peercron.http.response import blocking_response, json_response
+from peercron.node.cooperative_iteration import list_cooperatively
 
 _PLACE = re.compile(r"([0-9]{1,15})~(.{1,99})")
 

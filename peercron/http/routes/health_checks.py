@@ -19,8 +19,9 @@ from peercron.core.reasons import words
 from peercron.core.views import json_rows
 from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import BLOCKING_PARAMETERS, Route, with_namespace
-from peercron.http.response import blocking_response, list_cooperatively
+from peercron.http.response import blocking_response
 from peercron.http.routes.jobs import find_job
+from peercron.node.cooperative_iteration import list_cooperatively
 
 
 async def health(request: web.Request) -> web.Response:

@@ -30,7 +30,7 @@ from peercron.history.queries import (
     oldest_runs,
 )
 from peercron.http.errors import BadRequest
-from peercron.http.history_queries import missing, now_ms, query_since_ms
+from peercron.http.history_periods import now_ms, query_since_ms
 from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import (
     READ_PARAMETERS,
@@ -41,6 +41,7 @@ from peercron.http.request_parameters import (
     with_namespace,
 )
 from peercron.http.response import json_response
+from peercron.node.history_queries import missing
 
 _PLACE: Final = re.compile(r"([0-9]{1,15})~([0-9]{1,3})~([0-9]{1,15})~([0-9]{1,15})~([^~]{0,99})")
 #: The first page has at most this many incidents of the cluster.

@@ -24,8 +24,9 @@ from peercron.core.schedule.slots import next_slot
 from peercron.core.views.json_rows import instant, pause_view
 from peercron.http.interfaces import CLOCK
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_integer
-from peercron.http.response import encoded, json_response, list_cooperatively
+from peercron.http.response import encoded, json_response
 from peercron.jobspec.triggers import render_trigger
+from peercron.node.cooperative_iteration import list_cooperatively
 
 #: Number of past slots in the summary of a job.
 RECENT: Final = 10

@@ -29,13 +29,13 @@ from peercron.core.schedule.zones import zone_named
 from peercron.core.views import json_rows
 from peercron.core.views.explain import explain
 from peercron.core.views.job_pagination import is_uid, place_after, uids_in_order
+from peercron.doctor.job_preview import preview
 from peercron.errors import ConfigError, JobNotFound, Problem
 from peercron.http.auth import caller_of
 from peercron.http.body_fields import json_body, read_fields
 from peercron.http.commit import commit
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK, node_of
-from peercron.http.job_preview import preview
 from peercron.http.request_parameters import (
     BLOCKING_PARAMETERS,
     JOB_FILTERS,
@@ -47,16 +47,11 @@ from peercron.http.request_parameters import (
     query_integer,
     with_namespace,
 )
-from peercron.http.response import (
-    blocking_response,
-    encoded,
-    json_response,
-    list_cooperatively,
-    revision_etag,
-)
+from peercron.http.response import blocking_response, encoded, json_response, revision_etag
 from peercron.jobspec.params import read_params
 from peercron.jobspec.parse import JobSpec, read_job
 from peercron.jobspec.render import render_job
+from peercron.node.cooperative_iteration import list_cooperatively
 
 #: Path of one job. A name cannot contain a colon, because a colon begins an action such as `:run`.
 JOB = "/v1/jobs/{name:[^/:]+}"

@@ -4,24 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 from aiohttp import web
 
 from peercron.core.apply.jobs import refusal_of_file
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import ApplyJobs, StageJobs
+from peercron.core.commands import StageJobs
 from peercron.core.feature_level import SINCE, objection
 from peercron.core.model.jobs import Job
 from peercron.core.model.tokens import Scope
 from peercron.core.reasons import words
 from peercron.core.views import json_rows
+from peercron.doctor.job_preview import PREVIEWS_MAX, preview
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.http.body_fields import json_body
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK
-from peercron.http.job_preview import PREVIEWS_MAX, preview
 from peercron.http.jobs_toml_commit import commit_job_file
 from peercron.http.request_parameters import (
     JOB_FILTERS,
@@ -31,12 +30,13 @@ from peercron.http.request_parameters import (
     query_flag,
     with_namespace,
 )
-from peercron.http.response import encoded, iterate_cooperatively, json_response, list_cooperatively
+from peercron.http.response import encoded, json_response
 from peercron.http.routes.jobs import find_job
-from peercron.jobspec.jobs_toml import open_jobs_file, parse_jobs, to_toml
-from peercron.jobspec.parse import JobsDocument, JobSpec, document_steps, read_document
-from peercron.jobspec.problem_locations import located
+from peercron.jobspec.commands import apply_command
+from peercron.jobspec.jobs_toml import parse_jobs, to_toml
+from peercron.jobspec.parse import JobsDocument, JobSpec, document_steps
 from peercron.jobspec.render import render_head, render_job
+from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
 from peercron.text.decoding import TextError, decode_text
 
 TOML = "application/toml"
@@ -48,7 +48,7 @@ async def plan(request: web.Request) -> web.Response:
     """Show what `apply` would do with the same body, without changing anything. Reports the same errors as `apply`."""
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, prune = await _read_document(request)
-    state, command = await fresh_state(request), _apply_command(document, prune)
+    state, command = await fresh_state(request), apply_command(document, prune)
     # `_read_document` has checked the definitions by the rules of this release. If the cluster runs at an older feature
     # level, other rules apply, so `refusal_of_file` must check the definitions again.
     refused = refusal_of_file(state, command, checked=state.level >= SINCE[StageJobs])
@@ -62,29 +62,8 @@ async def apply(request: web.Request) -> web.Response:
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, prune = await _read_document(request)
     changes = await _changes(request, await fresh_state(request), document, prune)
-    done = await commit_job_file(request, _apply_command(document, prune))
+    done = await commit_job_file(request, apply_command(document, prune))
     return json_response({"changed": done.value, "changes": changes})
-
-
-def _apply_command(document: JobsDocument, prune: bool) -> ApplyJobs:
-    return ApplyJobs(document.definitions, document.owner if prune else None, paused=_paused(document))
-
-
-def seed_command(path: Path) -> ApplyJobs:
-    """Return the command for --seed, which creates the jobs of a file if the cluster has no jobs.
-
-    Raises ConfigError if the file is invalid.
-    """
-    jobs = open_jobs_file(str(path))
-    try:
-        document = read_document(jobs.document)
-    except ConfigError as error:
-        raise located(error, jobs) from None
-    return ApplyJobs(document.definitions, only_if_empty=True, paused=_paused(document))
-
-
-def _paused(document: JobsDocument) -> tuple[tuple[str, bool], ...]:
-    return tuple((spec.key, spec.paused) for spec in document.specs if spec.paused is not None)
 
 
 async def export(request: web.Request) -> web.Response:

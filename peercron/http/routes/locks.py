@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 from typing import Any
 
@@ -17,16 +18,16 @@ from peercron.core.model.locks import Claim, Grant, LockKind, Waiter
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.views import json_rows
+from peercron.core.views.name_pagination import page_of_names
 from peercron.errors import Refused
 from peercron.http.auth import authenticate_attempt, caller_of
 from peercron.http.body_fields import read_fields
-from peercron.http.commit import idempotency_key, once_of, propose
-from peercron.http.interfaces import node_of
-from peercron.http.pagination import page_of_names
+from peercron.http.commit import idempotency_key, once_of
+from peercron.http.disconnects import is_disconnected
+from peercron.http.interfaces import LOCK_WAITERS, node_of
 from peercron.http.request_parameters import (
     BLOCKING_PARAMETERS,
     READ_PARAMETERS,
-    TIMEOUT_S,
     Route,
     check_names,
     fresh_state,
@@ -34,9 +35,11 @@ from peercron.http.request_parameters import (
     query_integer,
     with_namespace,
 )
-from peercron.http.response import WAIT_MS_MAX, blocking_response, json_response, list_cooperatively
+from peercron.http.response import WAIT_MS_MAX, blocking_response, json_response
 from peercron.http.subrequests import InnerRequest
-from peercron.node.lock_waiters import LockRequest, acquire_lock
+from peercron.node.commit import TIMEOUT_S, propose
+from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.node.lock_waiters import LockRequest
 from peercron.node.port import NodePort
 
 TTL_MS = 30_000
@@ -127,7 +130,7 @@ async def acquire(request: web.Request) -> web.Response:
     same `request` again to find out.
     """
     wanted = await _read_lock_request(request)
-    held = await acquire_lock(request, wanted)
+    held = await request.app[LOCK_WAITERS].acquire(wanted)
     expires_in = held.left_ms / 1_000 if held.left_ms else None
     body = {"lock": wanted.key, "token": held.token, "expires_in": expires_in}
     return json_response(body, headers={"Peercron-Index": str(held.token)})
@@ -159,7 +162,13 @@ async def _read_lock_request(request: web.Request) -> LockRequest:
         claim = replace(claim, run_id=authenticate_attempt(request, claim.run_id, claim.attempt))
     namespace, name = request.match_info["namespace"], request.match_info["name"]
     command = AcquireLock(namespace, name, claim, wait_ms > 0, kind, permits)
-    return LockRequest(command, wait_ms / 1_000, is_repeatable=bool(chosen_name))
+    return LockRequest(
+        command,
+        wait_ms / 1_000,
+        is_repeatable=bool(chosen_name),
+        is_abandoned=partial(is_disconnected, request),
+        by=caller_of(request),
+    )
 
 
 async def renew(request: web.Request) -> web.Response:

@@ -12,6 +12,7 @@ from typing import Any, Final
 import aiohttp
 from aiohttp import web
 
+from peercron.background.outgoing_session import url_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
 from peercron.core.model.tokens import Scope
@@ -20,9 +21,8 @@ from peercron.core.queries.runs import find_entry, find_run
 from peercron.core.views.json_rows import instant
 from peercron.execution.output_search import Match, find_text
 from peercron.http.errors import BadRequest
-from peercron.http.history_queries import query_since_ms
-from peercron.http.interfaces import CERTIFICATES, node_of
-from peercron.http.outgoing_session import PEERS, url_of
+from peercron.http.history_periods import query_since_ms
+from peercron.http.interfaces import CERTIFICATES, PEERS, node_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_integer
 from peercron.http.response import json_response
 from peercron.http.routes.run_logs import FORWARDED

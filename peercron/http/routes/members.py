@@ -18,9 +18,10 @@ from peercron.errors import ConfigError, Problem, Refused
 from peercron.http.body_fields import BodyFields, read_fields
 from peercron.http.commit import commit, record_change
 from peercron.http.interfaces import node_of
-from peercron.http.request_parameters import BLOCKING_PARAMETERS, TIMEOUT_S, Route, fresh_state
+from peercron.http.request_parameters import BLOCKING_PARAMETERS, Route, fresh_state
 from peercron.http.response import blocking_response, json_response
 from peercron.net.address import NAME_PATTERN, is_unspecified, join_address, split_address
+from peercron.node.commit import TIMEOUT_S
 from peercron.node.port import NodePort
 
 #: Maximum number of addresses after --join in the command that starts a new node. One reachable address is enough.

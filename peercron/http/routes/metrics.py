@@ -19,9 +19,9 @@ from prometheus_client.registry import Collector
 from peercron.core.histogram import Histogram
 from peercron.core.model.tokens import Scope
 from peercron.http.interfaces import CERTIFICATES, CLOCK, node_of
-from peercron.http.metrics.families import by_one_label, counters, histograms
-from peercron.http.metrics.node import all_metrics
 from peercron.http.request_parameters import Route
+from peercron.metrics.families import by_one_label, counters, histograms
+from peercron.metrics.node import all_metrics
 
 LATENCY_S = (0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 5.0, 30.0)
 #: Value of the label `route` for requests that match no route.

@@ -9,14 +9,14 @@ from typing import Any, Final
 import aiohttp
 from aiohttp import web
 
+from peercron.background.outgoing_session import url_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
 from peercron.core.model.tokens import Scope
 from peercron.errors import ConfigError, Problem
 from peercron.http.body_fields import read_fields
 from peercron.http.commit import record_change
-from peercron.http.interfaces import CERTIFICATES, node_of
-from peercron.http.outgoing_session import PEERS, url_of
+from peercron.http.interfaces import CERTIFICATES, PEERS, node_of
 from peercron.http.request_parameters import Route, fresh_state
 from peercron.http.response import json_response
 from peercron.http.routes.members import require_member

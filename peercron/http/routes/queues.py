@@ -6,6 +6,7 @@ import base64
 import binascii
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import Any
 
@@ -31,29 +32,25 @@ from peercron.core.model.tokens import Scope
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import words
 from peercron.core.views import json_rows
+from peercron.core.views.name_pagination import page_of_names
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.http.body_fields import BodyFields, as_integer, read_fields
 from peercron.http.commit import commit, was_committed_before
-from peercron.http.interfaces import node_of
-from peercron.http.pagination import page_of_names
+from peercron.http.disconnects import is_disconnected
+from peercron.http.interfaces import QUEUE_WAITERS, node_of
 from peercron.http.request_parameters import (
     BLOCKING_PARAMETERS,
     READ_PARAMETERS,
-    TIMEOUT_S,
     Route,
     expected_revision,
     fresh_state,
     path_key,
     query_integer,
 )
-from peercron.http.response import (
-    WAIT_MS_MAX,
-    blocking_response,
-    json_response,
-    list_cooperatively,
-    revision_etag,
-)
-from peercron.node.queue_waiters import receive_items
+from peercron.http.response import WAIT_MS_MAX, blocking_response, json_response, revision_etag
+from peercron.node.commit import TIMEOUT_S
+from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.node.queue_waiters import ReceiveRequest, receive_items
 from peercron.units import format_duration
 
 QUEUES_LISTED = 1_000
@@ -238,7 +235,14 @@ async def receive(request: web.Request) -> web.Response:
     wait_ms = min(WAIT_MS_MAX, fields.duration_ms("wait", 0))
     fields.check()
     is_repeated = await was_committed_before(request)
-    token = await receive_items(request, command, wait_ms / 1_000)
+    wanted = ReceiveRequest(
+        command,
+        wait_ms / 1_000,
+        commit=partial(commit, request),
+        was_committed_before=partial(was_committed_before, request),
+        is_abandoned=partial(is_disconnected, request),
+    )
+    token = await receive_items(request.app[QUEUE_WAITERS], wanted)
     node = node_of(request)
     delivery = node.state.deliveries.get(token) if token is not None else None
     if token is None or delivery is None:

@@ -15,6 +15,7 @@ from urllib.parse import quote
 import aiohttp
 from aiohttp import web
 
+from peercron.background.outgoing_session import url_of
 from peercron.background.output_sender import keepers
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
@@ -27,11 +28,10 @@ from peercron.execution.output import split_tail
 from peercron.execution.output_copies import SUFFIX, archive_path
 from peercron.http.auth import authorize_again
 from peercron.http.disconnects import is_disconnected
-from peercron.http.history_queries import find_old_run
-from peercron.http.interfaces import CERTIFICATES, OUTPUT_COPIES, node_of
-from peercron.http.outgoing_session import PEERS, url_of
+from peercron.http.interfaces import CERTIFICATES, OUTPUT_COPIES, PEERS, node_of
 from peercron.http.request_parameters import READ_PARAMETERS, fresh_state, query_flag, query_integer
 from peercron.net.tls.handshake_errors import reason_of, tls_errors
+from peercron.node.history_queries import find_old_run
 from peercron.node.port import NodePort
 from peercron.units import counted
 

@@ -26,7 +26,6 @@ from peercron.http.auth import authenticate_attempt
 from peercron.http.body_fields import as_integer, read_fields
 from peercron.http.commit import commit
 from peercron.http.errors import BadRequest
-from peercron.http.history_queries import find_old_run
 from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import (
     BLOCKING_PARAMETERS,
@@ -36,8 +35,10 @@ from peercron.http.request_parameters import (
     query_integer,
     with_namespace,
 )
-from peercron.http.response import blocking_response, json_response, list_cooperatively
+from peercron.http.response import blocking_response, json_response
 from peercron.http.routes.run_logs import LOG_PARAMETERS, run_log
+from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.node.history_queries import find_old_run
 
 #: A run, preceded by its pagination cursor. The list of one job's runs has no pages, so its cursors are None.
 Listed = tuple[run_queries.Place | None, Run]

@@ -14,12 +14,12 @@ from peercron.core.commands import DeleteKey, IncrKey, PutKey
 from peercron.core.limits import LEASE_FORM, LEASE_MS_MAX, LEASE_MS_MIN, NUMBER_MAX
 from peercron.core.model.shared_state import Key
 from peercron.core.model.tokens import Scope
+from peercron.core.views.name_pagination import page_of_sorted
 from peercron.core.views.sorted_key_names import names_after, sort_keys
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.http.body_fields import json_body, read_fields
 from peercron.http.commit import commit
 from peercron.http.interfaces import node_of
-from peercron.http.pagination import page_of_sorted
 from peercron.http.request_parameters import (
     BLOCKING_PARAMETERS,
     READ_PARAMETERS,
@@ -29,9 +29,10 @@ from peercron.http.request_parameters import (
     query_flag,
     query_integer,
 )
-from peercron.http.response import blocking_response, iterate_cooperatively, json_response, revision_etag
-from peercron.http.shared_state_feed import is_json, value_view
+from peercron.http.response import blocking_response, json_response, revision_etag
 from peercron.http.shared_state_watch import is_watch, next_changes, watch
+from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.node.shared_state_feed import is_json, value_view
 from peercron.units import parse_duration_ms
 
 

@@ -15,7 +15,8 @@ from peercron.core.schedule.slots import next_slot
 from peercron.core.views.json_rows import instant
 from peercron.http.interfaces import CLOCK
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_integer
-from peercron.http.response import iterate_cooperatively, json_response, list_cooperatively
+from peercron.http.response import json_response
+from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
 
 MINUTE_MS: Final = 60_000
 HOURS: Final = 24

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 from typing import Final
 
@@ -12,9 +12,11 @@ import aiohttp
 from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import RESTORE_BYTES_MAX
 from peercron.core.model.tokens import Scope
 from peercron.errors import Busy
 from peercron.http.auth import caller_of
+from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_flag
 from peercron.http.response import json_response
@@ -27,6 +29,8 @@ from peercron.wire.snapshot_file import Header, SnapshotFileWriter
 #: How many snapshots a node may save, and how many it may restore, at the same time. Both need much memory: a save
 #: keeps a copy of the state's tables, and a restore keeps the whole file.
 AT_ONCE: Final = {"save": 4, "restore": 1}
+#: An upload that sends nothing for this long is aborted.
+READ_TIMEOUT_S: Final = 60.0
 #: A download is aborted if its client reads nothing for this long.
 WRITE_TIMEOUT_S: Final = 60.0
 
@@ -103,7 +107,7 @@ async def restore(request: web.Request) -> web.Response:
     """
     with _limited(request, "restore"):
         force = query_flag(request, "force")
-        upload = await receive_snapshot(request)
+        upload = await receive_snapshot(_uploaded_pieces(request))
         done = await restore_snapshot(node_of(request), upload, force=force, by=caller_of(request))
     header = upload.header
     return json_response(
@@ -117,6 +121,26 @@ async def restore(request: web.Request) -> web.Response:
             "keys": header.keys,
         }
     )
+
+
+async def _uploaded_pieces(request: web.Request) -> AsyncIterator[bytes]:
+    """Yield the bytes of the body. Raises BadRequest if the file is too large, or if the upload stops."""
+    size = 0
+    while piece := await _next_piece(request):
+        size += len(piece)
+        if size > RESTORE_BYTES_MAX:
+            raise BadRequest("body", f"must be at most {RESTORE_BYTES_MAX} bytes", code="too_large", status=413)
+        yield piece
+
+
+async def _next_piece(request: web.Request) -> bytes:
+    """Return the next bytes of the body, or b"" at its end."""
+    try:
+        async with asyncio.timeout(READ_TIMEOUT_S):
+            return await request.content.readany()
+    except TimeoutError:
+        message = f"the upload stopped: no data for {READ_TIMEOUT_S:g} s; send it again"
+        raise BadRequest("body", message, status=408) from None
 
 
 @contextmanager

@@ -13,7 +13,8 @@ from peercron.http.body_fields import read_fields
 from peercron.http.commit import commit
 from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, query_flag
-from peercron.http.response import iterate_cooperatively, json_response
+from peercron.http.response import json_response
+from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.wire.snapshot import DIGEST_BYTES, content, freeze
 
 

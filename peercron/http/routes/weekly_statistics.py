@@ -12,11 +12,12 @@ from peercron.core.views.json_rows import instant
 from peercron.errors import JobNotFound
 from peercron.history.queries import Window, is_known
 from peercron.history.weekly_statistics import Week, monday_before, weeks_of_job
-from peercron.http.history_queries import missing, now_ms
+from peercron.http.history_periods import now_ms
 from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_integer
 from peercron.http.response import json_response
 from peercron.http.routes.jobs import JOB, job_key
+from peercron.node.history_queries import missing
 
 DAY_MS: Final = 86_400_000
 DAYS: Final = 28

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from peercron.errors import ConfigError
-from peercron.http.routes.jobs_toml import seed_command
+from peercron.jobspec.commands import seed_command
 from tests.http.conftest import Site
 
 A = {"name": "a", "every": "1s", "shell": "true"}

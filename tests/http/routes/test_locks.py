@@ -11,8 +11,8 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.commands import ExpireLease, ExpireSession, OpenSession, ReleaseLock
 from peercron.errors import NoLeader
-from peercron.http.disconnects import CHECK_INTERVAL_S
 from peercron.node import lock_waiters
+from peercron.node.disconnects import CHECK_INTERVAL_S
 from tests.http.conftest import NOW_MS, Answer, Site, StartSite
 from tests.http.routes.test_metrics import value
 from tests.polling import until

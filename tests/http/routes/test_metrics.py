@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families as prometheu
 
 from peercron.core.command_result import Done
 from peercron.core.commands import OpenClient, PutItem
-from peercron.http.metrics import cluster
+from peercron.metrics import cluster
 from peercron.telemetry.counters import Gauges
 from tests.http.conftest import NOW_MS, Site, StartSite
 

@@ -11,7 +11,7 @@ import pytest
 from peercron.core.commands import ExpireLease, PutItem, ReceiveItems
 from peercron.core.limits import VISIBILITY_MS
 from peercron.errors import NoLeader
-from peercron.node import queue_waiters
+from peercron.http.interfaces import QUEUE_WAITERS
 from tests.http.conftest import NOW_MS, Answer, Site, StartSite
 from tests.polling import until
 
@@ -49,13 +49,10 @@ def _count_waiting(site: Site) -> int:
 
 
 @pytest.fixture
-async def site(start_site: StartSite, monkeypatch: pytest.MonkeyPatch) -> Site:
+async def site(start_site: StartSite) -> Site:
     """Return a node. The tests can count the receivers that wait there."""
-    created: list[queue_waiters.WaitersByQueue] = []
-    create = queue_waiters.WaitersByQueue
-    monkeypatch.setattr(queue_waiters, "WaitersByQueue", lambda *args: created.append(create(*args)) or created[-1])
     site = await start_site()
-    site.queue_waiters = created[0]  # type: ignore[attr-defined]
+    site.queue_waiters = site.app[QUEUE_WAITERS]  # type: ignore[attr-defined]
     return site
 
 
@@ -273,7 +270,7 @@ async def test_items_for_a_client_that_disconnected_meanwhile_are_returned_and_c
 ) -> None:
     item = await put(site)
     asked = iter((False, False, True))
-    monkeypatch.setattr(queue_waiters, "is_disconnected", lambda _: next(asked, True))
+    monkeypatch.setattr("peercron.http.routes.queues.is_disconnected", lambda _: next(asked, True))
     assert (await receive(site)) == {"token": None, "items": []}
     row = site.node.state.items["default/mail"][item]
     assert (row.token, row.attempts) == (0, 0)

@@ -16,7 +16,7 @@ from peercron.core.limits import CHECKPOINT_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.errors import Refused
 from peercron.execution.output import text_tail
-from peercron.http.outgoing_session import PEERS
+from peercron.http.interfaces import PEERS
 from peercron.http.routes import run_logs
 from tests.client.refused_addresses import REFUSING
 from tests.core.builders import run_row

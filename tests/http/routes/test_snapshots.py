@@ -228,13 +228,13 @@ async def test_a_node_does_one_restore_at_a_time(site: Site, monkeypatch: pytest
 
 
 async def test_a_snapshot_that_is_too_large_is_rejected(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshot_restore, "RESTORE_BYTES_MAX", len(FILE) - 1)
+    monkeypatch.setattr(snapshots, "RESTORE_BYTES_MAX", len(FILE) - 1)
     answer = await site.ask("PUT", "/v1/snapshot", FILE)
     assert (answer.status, answer.json["code"]) == (413, "too_large")
 
 
 async def test_an_upload_that_stops_is_aborted(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshot_restore, "READ_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(snapshots, "READ_TIMEOUT_S", 0.01)
     gone = asyncio.Event()
 
     async def half() -> AsyncIterator[bytes]:

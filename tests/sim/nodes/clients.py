@@ -10,8 +10,8 @@ from peercron.core.command_result import Done
 from peercron.core.commands import Command, PutJob
 from peercron.core.model.jobs import Definition
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Unreachable
-from peercron.http.request_parameters import TIMEOUT_S
 from peercron.node import NodeApi
+from peercron.node.commit import TIMEOUT_S
 from tests.sim.nodes.cluster import Cluster
 from tests.sim.nodes.event_loop import ProcessLoop
 from tests.sim.nodes.host import Host, Process

@@ -20,11 +20,9 @@ from peercron.core.commands import AcquireLock, ReleaseLock
 from peercron.core.limits import LOCK_DELAY_MS
 from peercron.core.model.locks import Claim, LockKind
 from peercron.errors import PeercronError
-from peercron.http.disconnects import DISCONNECTS, DisconnectMonitor
-from peercron.http.interfaces import CLOCK, NODE
-from peercron.http.request_parameters import TIMEOUT_S
 from peercron.node import NodeApi
-from peercron.node.lock_waiters import ABANDONED_WAITERS, AbandonedWaiters, LockRequest, acquire_lock
+from peercron.node.commit import TIMEOUT_S
+from peercron.node.lock_waiters import LockRequest, LockWaiters
 from peercron.units import parse_duration_ms
 from tests.sim.nodes.clients import PATIENCE_S
 from tests.sim.nodes.host import Host
@@ -39,21 +37,11 @@ STALLS_S = (0.5, 12.0)
 
 @dataclass(eq=False)
 class LockRequestOfClient:
-    """The parts of `web.Request` that the code for locks in `peercron.http` uses."""
+    """A request of a client to a node."""
 
-    app: Mapping[Any, Any]
+    waiters: LockWaiters
     #: True: the client has closed its connection.
     closed: bool = False
-
-    @property
-    def transport(self) -> Any:
-        return self
-
-    def is_closing(self) -> bool:
-        return self.closed
-
-    def get(self, _: object, default: Any) -> Any:
-        return default
 
 
 class StallingConnection:
@@ -71,7 +59,7 @@ class StallingConnection:
         sent: list[LockRequestOfClient] = []
 
         async def serve(node: NodeApi) -> Any:
-            sent.append(LockRequestOfClient(self._clients.app_of(host, node)))
+            sent.append(LockRequestOfClient(self._clients.waiters_of(host, node)))
             return await _serve(sent[0], node, path.rpartition(":")[2], body)
 
         try:
@@ -95,8 +83,7 @@ class LockClients:
         self.work = work
         self.rng = random.Random(f"lock clients {work.cluster.plan.seed}")
         self._connections = [StallingConnection(self, f"l{number}") for number in range(CLIENTS)]
-        #: Node -> the data that all requests to the HTTP server of this node share.
-        self._apps: dict[NodeApi, Mapping[Any, Any]] = {}
+        self._waiters: dict[NodeApi, LockWaiters] = {}
         #: The clients that work because they believe that they hold the lock. More than one is a violation.
         self._holders: list[str] = []
         self._count = 0
@@ -114,12 +101,11 @@ class LockClients:
     def any_host(self) -> Host:
         return self.rng.choice(list(self.work.cluster.hosts.values()))
 
-    def app_of(self, host: Host, node: NodeApi) -> Mapping[Any, Any]:
-        if node not in self._apps:
+    def waiters_of(self, host: Host, node: NodeApi) -> LockWaiters:
+        if node not in self._waiters:
             assert host.process is not None
-            own = {NODE: node, CLOCK: host.process.clock, DISCONNECTS: DisconnectMonitor()}
-            self._apps[node] = own | {ABANDONED_WAITERS: AbandonedWaiters(node)}
-        return self._apps[node]
+            self._waiters[node] = LockWaiters(node, host.process.clock)
+        return self._waiters[node]
 
     async def _use_lock(self, connection: StallingConnection) -> None:
         work, name = self.work, connection.name
@@ -161,8 +147,9 @@ async def _serve(request: LockRequestOfClient, node: NodeApi, action: str, body:
             owner=body["owner"], ttl_ms=parse_duration_ms(body["ttl"]), request=body["request"], delay_ms=LOCK_DELAY_MS
         )
         command = AcquireLock(namespace, name, claim, wait_ms > 0, LockKind.MUTEX, 1)
-        asked: Any = request
-        held = await acquire_lock(asked, LockRequest(command, wait_ms / 1_000, is_repeatable=True))
+        held = await request.waiters.acquire(
+            LockRequest(command, wait_ms / 1_000, is_repeatable=True, is_abandoned=lambda: request.closed)
+        )
         return {"token": held.token, "expires_in": held.left_ms / 1_000}
     if action == "renew":
         return {"expires_in": await node.renew(body["token"], TIMEOUT_S) / 1_000}

@@ -19,8 +19,8 @@ from peercron.core.commands import (
 )
 from peercron.core.model.locks import Claim, LockKind
 from peercron.errors import OutcomeUnknown, Refused
-from peercron.http.request_parameters import TIMEOUT_S
 from peercron.node import NodeApi
+from peercron.node.commit import TIMEOUT_S
 from tests.sim.nodes.clients import NO_EFFECT, Request, commit, write
 from tests.sim.nodes.modes.jobs import FED_QUEUE, NAMESPACE, STOCK
 

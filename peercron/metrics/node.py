@@ -23,8 +23,8 @@ from prometheus_client.core import Metric
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_statistics import Statistics
-from peercron.http.metrics.cluster import cluster_metrics
-from peercron.http.metrics.families import MS_PER_S, by_one_label, counter, counters, gauge, gauges, histogram
+from peercron.metrics.cluster import cluster_metrics
+from peercron.metrics.families import MS_PER_S, by_one_label, counter, counters, gauge, gauges, histogram
 from peercron.net.tls.certificates import NodeCertificates
 from peercron.node.port import NodePort
 from peercron.telemetry.counters import Counters, Gauges

@@ -19,7 +19,7 @@ from peercron.core.model.event_statistics import ENDS, REASON_LABELS, WITHOUT_RU
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.message_queues import Queue, oldest_ms
 from peercron.core.queries.queue_item_runs import queue_index
-from peercron.http.metrics.families import MS_PER_S, by_one_label, counter, counters, gauge, gauges, histogram
+from peercron.metrics.families import MS_PER_S, by_one_label, counter, counters, gauge, gauges, histogram
 
 #: Only this many queues have samples of their own: those that were created first. The items of all other queues are
 #: summed into one sample, whose namespace and queue name are those in OTHER.

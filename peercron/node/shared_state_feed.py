@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import msgspec
-from aiohttp import web
 
 from peercron.core.apply.shared_state_history import LEVEL
 from peercron.core.cluster_state import ClusterState
@@ -135,9 +134,6 @@ class StateFeed:
         lines.drop_first()
         if lines.head == len(lines.lines):
             del self._namespaces[namespace]
-
-
-STATE_FEED: web.AppKey[StateFeed] = web.AppKey("state_feed", StateFeed)
 
 
 def change_view(change: Change) -> dict[str, Any]:

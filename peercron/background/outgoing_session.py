@@ -1,0 +1,26 @@
+"""Requests of this node to other nodes."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import aiohttp
+
+from peercron.core.model.members import Member
+from peercron.execution.http_request import open_socket
+from peercron.node.port import NodePort
+
+PEER_CONNECT_S: Final = 2.0
+
+
+def open_session() -> aiohttp.ClientSession:
+    """Create the HTTP client for requests to other nodes, alert channels and external watchers."""
+    # There is no total timeout, because another node may send the output of a followed run, with pauses of hours. If
+    # that node is gone, the keepalive of `open_socket` ends the connection.
+    timeout = aiohttp.ClientTimeout(total=None, sock_connect=PEER_CONNECT_S)
+    return aiohttp.ClientSession(connector=aiohttp.TCPConnector(socket_factory=open_socket), timeout=timeout)
+
+
+def url_of(node: NodePort, member: Member, path: str) -> str:
+    """Return the URL of a path on another node. Either all nodes of a cluster use TLS, or none."""
+    return f"{'https' if node.settings.tls_cert else 'http'}://{member.info.http}{path}"

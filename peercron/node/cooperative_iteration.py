@@ -1,0 +1,31 @@
+"""Iterates over many items without blocking the event loop, on which the node's heartbeats depend."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable
+from typing import TypeVar
+
+T = TypeVar("T")
+#: A computation lets other tasks run after it has kept the event loop busy for this time.
+TIME_SLICE_S = 0.005
+
+
+async def iterate_cooperatively(items: Iterable[T]) -> AsyncIterator[T]:
+    """Yield the items, and let other tasks run every few milliseconds.
+
+    The cluster state may change between two items. Its rows are immutable, but its tables are not, so copy a table
+    before iterating over it.
+    """
+    loop = asyncio.get_running_loop()
+    until_s = loop.time() + TIME_SLICE_S
+    for item in items:
+        yield item
+        if loop.time() > until_s:
+            await asyncio.sleep(0)
+            until_s = loop.time() + TIME_SLICE_S
+
+
+async def list_cooperatively(items: Iterable[T]) -> list[T]:
+    """Return the items as a list. As with `iterate_cooperatively`, other tasks run in between."""
+    return [item async for item in iterate_cooperatively(items)]
