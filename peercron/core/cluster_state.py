@@ -28,6 +28,7 @@ from peercron.core.model.shared_state import Change, Key, KeyOrder
 from peercron.core.model.slice_mode import Slices
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.tokens import Token
+from peercron.core.stored_format import since
 
 #: Kinds of events that the history file keeps, because they can explain what happened to runs.
 INCIDENT_KINDS: Final = frozenset({"member", "cluster"})
@@ -119,135 +120,135 @@ class ClusterState:
     #: adopted.
     adopted: str = ""
     #: Lease id -> lease.
-    leases: dict[int, Lease] = field(default_factory=Table)
+    leases: dict[int, Lease] = since(2, default_factory=Table)
     #: Client session -> ids of the leases that end with it (absent: none). The inner dict is an ordered set.
-    client_leases: dict[int, dict[int, int]] = field(default_factory=dict)
+    client_leases: dict[int, dict[int, int]] = since(2, default_factory=dict)
     #: Job uid -> assignment of the job's time slices to nodes (mode slice). Only jobs that run without the leader have
     #: a row. The row is kept as long as the job's ledger.
-    slices: dict[str, Slices] = field(default_factory=dict)
+    slices: dict[str, Slices] = since(2, default_factory=dict)
     #: Job uid -> node name -> time. The node has reported the outcomes of its slots up to this time (absent: it has
     #: reported none).
-    slices_through: dict[str, dict[str, int]] = field(default_factory=dict)
+    slices_through: dict[str, dict[str, int]] = since(2, default_factory=dict)
     #: Sequence number -> change, for the newest changes of the shared state. The numbers are consecutive, and the
     #: newest is `change_count - 1`.
-    changes: dict[int, Change] = field(default_factory=dict)
-    change_count: int = 0
+    changes: dict[int, Change] = since(2, default_factory=dict)
+    change_count: int = since(2, default=0)
     #: Size of `changes`, in bytes.
-    changes_bytes: int = 0
+    changes_bytes: int = since(2, default=0)
     #: `changes` has all changes after this index.
-    changes_floor: int = 0
+    changes_floor: int = since(2, default=0)
     #: Idempotency key -> result, for the last ANSWERS_KEPT requests that have such a key.
-    answers: dict[str, Answered] = field(default_factory=dict)
+    answers: dict[str, Answered] = since(2, default_factory=dict)
     #: The keys of `answers`, numbered in the order in which they were added. The newest has number `answer_count - 1`.
-    answer_keys: dict[int, str] = field(default_factory=dict)
-    answer_count: int = 0
+    answer_keys: dict[int, str] = since(2, default_factory=dict)
+    answer_count: int = since(2, default=0)
     #: Job uid -> (check, member id of the checked node, member id of the observer) -> result. A result is dropped when
     #: the session of its observer expires.
-    health: dict[str, dict[tuple[str, str, str], Opinion]] = field(default_factory=dict)
+    health: dict[str, dict[tuple[str, str, str], Opinion]] = since(2, default_factory=dict)
     #: The jobs that listen to each topic: topic -> job uid -> job revision. See `queries.jobs_by_topic`.
-    listening: dict[str, dict[str, int]] = field(default_factory=dict)
+    listening: dict[str, dict[str, int]] = since(2, default_factory=dict)
     #: Index of the last command that may have changed the health checks or the probe of a job.
-    watch_revision: int = 0
+    watch_revision: int = since(2, default=0)
     #: Job uid -> its rotation of members, next one first (mode turns; absent: no member has had a turn).
-    turns: dict[str, tuple[Place, ...]] = field(default_factory=dict)
+    turns: dict[str, tuple[Place, ...]] = since(2, default_factory=dict)
     #: Job uid -> its current member (mode standby; absent: it has none yet).
-    incumbents: dict[str, Incumbent] = field(default_factory=dict)
+    incumbents: dict[str, Incumbent] = since(2, default_factory=dict)
     #: Member id -> its health history (absent: nothing was recorded yet).
-    wellness: dict[str, Wellness] = field(default_factory=dict)
+    wellness: dict[str, Wellness] = since(2, default_factory=dict)
     #: Job key -> uids of its downstream jobs (absent: none). See `model.dependencies`.
-    followers: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    followers: dict[str, tuple[str, ...]] = since(2, default_factory=dict)
     #: The outcomes that downstream jobs have collected: downstream job uid -> upstream job key -> last outcome. Once a
     #: downstream job has an outcome from each upstream job, it is run or skipped, and its row is removed.
-    joins: dict[str, dict[str, Heard]] = field(default_factory=dict)
+    joins: dict[str, dict[str, Heard]] = since(2, default_factory=dict)
     #: Pool -> how many live attempts its jobs can have in total. See `queries.capacity`.
-    pools: dict[str, int] = field(default_factory=dict)
+    pools: dict[str, int] = since(2, default_factory=dict)
     #: Pool -> run id -> index at which the run joined the pool's queue (absent: no run waits).
-    pool_lines: dict[str, dict[str, int]] = field(default_factory=dict)
+    pool_lines: dict[str, dict[str, int]] = since(2, default_factory=dict)
     #: True: all schedules are paused.
-    paused: bool = False
+    paused: bool = since(2, default=False)
     #: End of the last pause of all schedules. Slots up to then are skipped if they have no outcome yet. 0: none.
-    paused_through_ms: int = 0
+    paused_through_ms: int = since(2, default=0)
     #: Calendar -> its rules; see `schedule.calendars`.
-    calendars: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    calendars: dict[str, tuple[str, ...]] = since(2, default_factory=dict)
     #: Run id -> members that were offered the run in mode contend and have not answered yet (absent: none).
-    contests: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    contests: dict[str, tuple[str, ...]] = since(2, default_factory=dict)
 
     #: "namespace/name" -> queue.
-    queues: dict[str, Queue] = field(default_factory=dict)
+    queues: dict[str, Queue] = since(2, default_factory=dict)
     #: "namespace/name" -> item id -> item, in order of their places.
-    items: dict[str, dict[int, Item]] = field(default_factory=dict)
+    items: dict[str, dict[int, Item]] = since(2, default_factory=dict)
     #: Number of `items` over all queues, and the bytes of their payloads.
-    item_count: int = 0
-    item_bytes: int = 0
+    item_count: int = since(2, default=0)
+    item_bytes: int = since(2, default=0)
     #: The last `Item.place` that was given to an item, over all queues.
-    last_place: int = 0
+    last_place: int = since(2, default=0)
     #: Token -> delivery. A client's delivery ends with its lease, whose id is the token. A run's delivery has no lease.
-    deliveries: dict[int, Delivery] = field(default_factory=dict)
+    deliveries: dict[int, Delivery] = since(2, default_factory=dict)
     #: The unique keys of items that have left their queue: "namespace/name" -> unique key -> item id. Only the last
     #: keys of each queue are kept, oldest first.
-    done_keys: dict[str, dict[str, int]] = field(default_factory=dict)
+    done_keys: dict[str, dict[str, int]] = since(2, default_factory=dict)
 
     #: "namespace/name" -> lock, if it is held, waited for, or in its lock delay.
-    locks: dict[str, Lock] = field(default_factory=dict)
+    locks: dict[str, Lock] = since(2, default_factory=dict)
     #: Lock -> token -> grant.
-    lock_grants: dict[str, dict[int, Grant]] = field(default_factory=dict)
+    lock_grants: dict[str, dict[int, Grant]] = since(2, default_factory=dict)
     #: Lock -> id -> waiter, in the order of the queue.
-    lock_waiters: dict[str, dict[int, Waiter]] = field(default_factory=dict)
+    lock_waiters: dict[str, dict[int, Waiter]] = since(2, default_factory=dict)
     #: Lock -> request id (`Claim.request`) -> id of the request's grant or waiter. Lost grants are not included.
-    lock_requests: dict[str, dict[str, int]] = field(default_factory=dict)
+    lock_requests: dict[str, dict[str, int]] = since(2, default_factory=dict)
     #: Owner (`Claim.owner_or_run`) -> id of a grant or waiter -> lock that the owner holds or waits for. Lost grants
     #: are not included.
-    lock_owners: dict[str, dict[int, str]] = field(default_factory=dict)
+    lock_owners: dict[str, dict[int, str]] = since(2, default_factory=dict)
     #: Number of waiters of all locks.
-    lock_waiting: int = 0
+    lock_waiting: int = since(2, default=0)
     #: The last results of probe triggers: job uid -> member id -> 1 (passing) or 0 (failing). Only a file probe has a
     #: result for each member. Any other probe has one result, with the member id "".
-    edges: dict[str, dict[str, int]] = field(default_factory=dict)
+    edges: dict[str, dict[str, int]] = since(2, default_factory=dict)
 
     #: Member id -> Python classes that the member has reported as missing since its session began (absent: none). See
     #: `placement.missing_job_classes`.
-    lacking: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    lacking: dict[str, tuple[str, ...]] = since(2, default_factory=dict)
     #: Index of the last command whose result was dropped from `answers`. All later results are still stored there.
-    answers_floor: int = 0
+    answers_floor: int = since(2, default=0)
     #: SHA-256 of an access token -> its name, scopes and lifetime. Empty: requests need no token.
-    tokens: dict[bytes, Token] = field(default_factory=dict)
+    tokens: dict[bytes, Token] = since(2, default_factory=dict)
     #: Run id -> payload of the webhook call that started it, in order of the runs; see `apply.incoming_payloads`.
-    payloads: dict[str, Payload] = field(default_factory=Table)
+    payloads: dict[str, Payload] = since(3, default_factory=Table)
     #: Id -> payload that is still being uploaded.
-    payload_uploads: dict[int, PayloadUpload] = field(default_factory=dict)
+    payload_uploads: dict[int, PayloadUpload] = since(3, default_factory=dict)
     #: Sum of the `weight` of all payloads and uploads.
-    payload_weight: int = 0
+    payload_weight: int = since(3, default=0)
     #: File id -> parts of a job file that is not applied yet. See `apply.job_file_uploads`.
-    staged_files: dict[str, StagedFile] = field(default_factory=dict)
+    staged_files: dict[str, StagedFile] = since(3, default_factory=dict)
     #: Member id -> name, for removed members and for the members in restored snapshots. Only the last
     #: FORMER_NAMES_KEPT names are kept, oldest first.
-    former_names: dict[str, str] = field(default_factory=dict)
+    former_names: dict[str, str] = since(3, default_factory=dict)
 
     #: Flow id -> live flow; see `model.flows`.
-    flows: dict[str, Flow] = field(default_factory=dict)
+    flows: dict[str, Flow] = since(3, default_factory=dict)
     #: Flow id -> job key -> the job's step in the flow.
-    flow_steps: dict[str, dict[str, Step]] = field(default_factory=dict)
+    flow_steps: dict[str, dict[str, Step]] = since(3, default_factory=dict)
     #: Job uid -> ids of the live flows that begin with this job, oldest first (absent: none).
-    live_flows: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    live_flows: dict[str, tuple[str, ...]] = since(3, default_factory=dict)
     #: Job uid -> the last ended flows that began with this job, packed, oldest first (absent: none).
-    ended_flows: dict[str, tuple[bytes, ...]] = field(default_factory=Table)
+    ended_flows: dict[str, tuple[bytes, ...]] = since(3, default_factory=Table)
     #: The runs that wait for room on each member: member id -> run id -> index at which the wait began (absent: no run
     #: waits). A run can wait for several members. See `apply.node_capacity_queues`.
-    room_queues: dict[str, dict[str, int]] = field(default_factory=dict)
+    room_queues: dict[str, dict[str, int]] = since(3, default_factory=dict)
 
     #: Problem id -> open problem. See `apply.alerts.problems.problem_id`.
-    problems: dict[str, Problem] = field(default_factory=dict)
+    problems: dict[str, Problem] = since(3, default_factory=dict)
     #: Name -> alert channel.
-    channels: dict[str, Channel] = field(default_factory=dict)
+    channels: dict[str, Channel] = since(3, default_factory=dict)
     #: Name of a channel -> number of a notice -> notice that was not sent yet. The oldest notice comes first. Channels
     #: without such notices are absent.
-    notices: dict[str, dict[int, Notice]] = field(default_factory=dict)
+    notices: dict[str, dict[int, Notice]] = since(3, default_factory=dict)
     #: Names of the channels that get notices about nodes, queues and the cluster itself.
-    cluster_alerts: tuple[str, ...] = ()
+    cluster_alerts: tuple[str, ...] = since(3, default=())
     #: Pattern -> silence: no notices are sent about jobs, nodes and queues whose names match the pattern.
-    silences: dict[str, Silence] = field(default_factory=dict)
+    silences: dict[str, Silence] = since(3, default_factory=dict)
     #: Job uid -> id of the successful run that the leader must still report to the job's `ping` URL.
-    pings: dict[str, str] = field(default_factory=dict)
+    pings: dict[str, str] = since(3, default_factory=dict)
 
     #: Transient: queues whose items changed since the planner last looked. None: there is no planner here.
     changed_queues: dict[str, None] | None = field(

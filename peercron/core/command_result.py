@@ -7,8 +7,10 @@ from enum import StrEnum
 
 from peercron.core.quick_init import quick_init
 from peercron.core.reasons import coded
+from peercron.core.stored_format import tagged, values_since
 
 
+@values_since(locked=2, deadlock=2, unknown_outcome=2)
 class Refusal(StrEnum):
     """The kind of a refusal. Programs use it to decide what to do next."""
 
@@ -29,6 +31,7 @@ class Refusal(StrEnum):
     INTERNAL = "internal"  # A bug raised the same exception on all members. The command may be partly applied.
 
 
+@tagged("done", since=1)
 @quick_init
 @dataclass(frozen=True, slots=True)
 class Done:
@@ -41,6 +44,7 @@ class Done:
     value: str | int | None = None
 
 
+@tagged("refused", since=1)
 @dataclass(frozen=True, slots=True)
 class Refused:
     """The command was refused. `detail` is the encoded reason; `reasons.words` turns it into a sentence."""

@@ -12,7 +12,7 @@ from peercron.core.apply.idempotency import LEVEL as ONCE_LEVEL
 from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done, Refusal
 from peercron.core.commands import Command, Once, Proposal
-from peercron.core.feature_level import SINCE
+from peercron.core.feature_level import level_of_named_field
 from peercron.core.model.tokens import KnownTokens
 from peercron.core.reasons import words
 from peercron.errors import NoLeader
@@ -25,7 +25,7 @@ from peercron.telemetry.counters import Counters, Gauges
 from peercron.units import counted
 
 #: The lowest feature level in which a proposal contains the name of its caller.
-AUDIT_LEVEL: Final = SINCE[Proposal, "by"]
+AUDIT_LEVEL: Final = level_of_named_field(Proposal, "by")
 #: A node is not ready while more than this many committed entries wait to be applied.
 BEHIND_MAX: Final = 1_000
 

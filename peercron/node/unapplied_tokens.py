@@ -14,13 +14,14 @@ from peercron.core.apply.tokens import create_token, revoke_token
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import AdoptSnapshot, CreateToken, Proposal, RevokeToken
 from peercron.core.model.tokens import KnownTokens
+from peercron.core.stored_format import TAGS
 from peercron.errors import TooOld
-from peercron.wire.codec import NAMES, UnknownRow, unpack_proposal
+from peercron.wire.codec import UnknownRow, unpack_proposal
 from peercron.wire.untyped_msgpack import unpack
 
 #: A log entry that can change the tokens contains one of these names, so other entries need not be decoded. A snapshot
 #: that is restored (AdoptSnapshot) can bring tokens into a cluster that has none.
-_MARKS = tuple(NAMES[command].encode() for command in (CreateToken, RevokeToken, AdoptSnapshot))
+_MARKS = tuple(TAGS[command].encode() for command in (CreateToken, RevokeToken, AdoptSnapshot))
 
 
 class AccessTokens:

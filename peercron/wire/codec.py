@@ -1,9 +1,8 @@
 """Codec: turns rows and commands of the core into msgpack and back, by their type annotations.
 
 A row is an array of its fields, in order. If a field may hold rows of several types, a short tag before the row names
-the type; see `type_tags`. A newer version can add fields at the end of a row (see `core.feature_level`). The writer
-omits such an added field if that field and all later ones have their defaults. The reader fills in the defaults of
-missing fields.
+the type. A newer version can add fields at the end of a row (see `core.stored_format`). The writer omits such an added
+field if that field and all later ones have their defaults. The reader fills in the defaults of missing fields.
 
 The format consists of the tags and of the order and types of the fields. To change any of them, you must also change
 `FORMAT`. Tests compare them with stored bytes.
@@ -30,11 +29,9 @@ import msgpack
 
 from peercron.core import commands
 from peercron.core.feature_level import default_of, late_fields
-from peercron.wire.type_tags import NAMES as NAMES
+from peercron.core.stored_format import TAGS
 
 FORMAT: Final = 1
-
-_TYPES: Final[dict[str, type]] = {name: row for row, name in NAMES.items()}
 
 
 class UnknownRow(Exception):
@@ -52,6 +49,8 @@ def _same(value: Any) -> Any:
 @cache
 def _codec(annotation: Any) -> tuple[Encode, Decode]:
     """Return the functions that encode and decode values of an annotated type."""
+    if annotation is commands.Command:
+        return _union_codec(tuple(commands.COMMANDS))
     if dataclasses.is_dataclass(annotation) and isinstance(annotation, type):
         return _row_codec(annotation)
     origin = typing.get_origin(annotation)
@@ -156,11 +155,12 @@ def _union_codec(options: tuple[Any, ...]) -> tuple[Encode, Decode]:
             lambda value: None if value is None else encode_one(value),
             lambda data: None if data is None else decode_one(data),
         )
+    by_tag = {TAGS[row]: decode_row for row, (_, decode_row) in rows.items()}
 
     def encode(value: Any) -> Any:
         if value is None:
             return None
-        return NAMES[type(value)], rows[type(value)][0](value)
+        return TAGS[type(value)], rows[type(value)][0](value)
 
     def decode(data: Any) -> Any:
         if data is None:
@@ -168,10 +168,9 @@ def _union_codec(options: tuple[Any, ...]) -> tuple[Encode, Decode]:
         name, fields = data
         if type(name) is not str:
             raise TypeError("a type tag must be a string")
-        row = _TYPES.get(name)
-        if row not in rows:
+        if name not in by_tag:
             raise UnknownRow(repr(name))
-        return rows[row][1](fields)
+        return by_tag[name](fields)
 
     return encode, decode
 

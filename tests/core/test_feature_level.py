@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, is_dataclass, replace
 from enum import StrEnum
 
 import pytest
@@ -12,12 +12,14 @@ from peercron.core.apply import apply, apply_proposal
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
-from peercron.core.commands import OpenSession, Proposal, PutKey
+from peercron.core.commands import Command, OpenSession, Proposal, PutKey
 from peercron.core.feature_level import LEVEL, RELEASES, SINCE, info_in_level, level_of, objection
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.core.reasons import stored, words
+from peercron.core.stored_format import level_of_field, since
 from tests.core.builders import code, done, info
+from tests.wire.format_listing import replicated_types
 from tests.wire.random_rows import COMMANDS
 
 VERSIONS = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0"}
@@ -145,7 +147,7 @@ class Picnic:
     weather: Weather
     guests: tuple[Weather, ...] = ()
     maybe: Weather | None = None
-    cake: int = 0
+    cake: int = since(3, default=0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,11 +159,11 @@ class Basket:
 class LaterInfo(MemberInfo):
     """A row with a field of level 3."""
 
-    zone: str = ""
+    zone: str = since(3, default="")
 
 
 @dataclass(frozen=True, slots=True)
-class Touch:
+class Touch(Command):
     """A command of level 2."""
 
     key: str
@@ -169,7 +171,7 @@ class Touch:
 
 @pytest.fixture
 def later(monkeypatch: pytest.MonkeyPatch) -> None:
-    for new, level in {Touch: 2, (Weather, "hail"): 2, (Picnic, "cake"): 3, (LaterInfo, "zone"): 3}.items():
+    for new, level in {Touch: 2, (Weather, "hail"): 2}.items():
         monkeypatch.setitem(SINCE, new, level)
     monkeypatch.setitem(RELEASES, 2, "0.2.0")
     monkeypatch.setitem(apply_package.APPLY, Touch, lambda state, command: Done(state.index, command.key))
@@ -236,6 +238,8 @@ def test_a_command_is_applied_when_the_cluster_has_its_level() -> None:
 def test_each_level_has_its_release() -> None:
     assert list(RELEASES) == list(range(1, LEVEL + 1))
     assert all(1 < level <= LEVEL for level in SINCE.values())
+    rows = filter(is_dataclass, replicated_types())
+    assert all(level_of_field(field) <= LEVEL for row in rows for field in fields(row))
 
 
 def test_a_configuration_without_members_keeps_the_level() -> None:

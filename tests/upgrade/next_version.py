@@ -58,24 +58,26 @@ class ClusterState(state.ClusterState):
 state.ClusterState = ClusterState  # type: ignore[misc]
 
 from peercron.core import (  # noqa: E402
-    apply,
     commands,
     feature_level,
 )
+from peercron.core.apply.declaration import applies  # noqa: E402
 from peercron.core.command_result import Done, Verdict  # noqa: E402
+from peercron.core.commands.declaration import Command, command  # noqa: E402
 from peercron.core.model.tokens import Scope  # noqa: E402
 
 THIS = feature_level.LEVEL
 NEXT = THIS + 1
 
 
-@dataclass(frozen=True, slots=True)
-class Touch:
+@command("touch", since=NEXT)
+class Touch(Command):
     """A command that only the next version knows."""
 
     key: str
 
 
+@applies(Touch)
 def touch(state: ClusterState, command: Touch) -> Verdict:
     state.touched[command.key] = state.index
     return Done(state.index, command.key)
@@ -83,16 +85,9 @@ def touch(state: ClusterState, command: Touch) -> Verdict:
 
 feature_level.LEVEL = NEXT  # type: ignore[misc]
 feature_level.RELEASES[NEXT] = VERSION
-feature_level.SINCE.update(
-    {Touch: NEXT, (ClusterState, "touched"): NEXT, (Definition, "priority"): NEXT, (MemberInfo, "zone"): NEXT}
-)
-apply.APPLY[Touch] = touch  # type: ignore[index]
-commands.Command = commands.Command | Touch  # type: ignore[misc,assignment]
-
-from peercron.wire import codec  # noqa: E402
-
-codec.NAMES[Touch] = "touch"
-codec._TYPES["touch"] = Touch
+# These fields cannot use `since`: `feature_level` imports their rows, so NEXT is known only after them.
+for row, name in ((ClusterState, "touched"), (Definition, "priority"), (MemberInfo, "zone")):
+    row.__dataclass_fields__[name].metadata = {"since": NEXT}
 
 from aiohttp import web  # noqa: E402
 

@@ -16,6 +16,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
 from peercron.core.commands import OpenSession, Proposal, PutKey
 from peercron.core.model.members import MemberInfo
+from peercron.core.stored_format import TAGS
 from peercron.errors import TooOld
 from peercron.node.state_machine import StateMachine
 from peercron.wire import codec
@@ -28,7 +29,7 @@ NEXT = feature_level.LEVEL + 1
 
 
 @dataclass(frozen=True, slots=True)
-class Touch:
+class Touch(commands.Command):
     """A command that only the next version knows."""
 
     key: str
@@ -44,10 +45,9 @@ def upgrade(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(feature_level, "LEVEL", NEXT)
     patch.setitem(feature_level.RELEASES, NEXT, "9.9.9")
     patch.setitem(feature_level.SINCE, Touch, NEXT)
-    patch.setattr(commands, "Command", commands.Command | Touch)
+    patch.setattr(commands, "COMMANDS", [*commands.COMMANDS, Touch])
     patch.setitem(apply_package.APPLY, Touch, touch)  # type: ignore[misc]
-    patch.setitem(codec.NAMES, Touch, "touch")
-    patch.setitem(codec._TYPES, "touch", Touch)
+    patch.setitem(TAGS, Touch, "touch")
     codec._codec.cache_clear()
     encode, decode = codec._codec(Proposal)
     patch.setattr(codec, "_encode_proposal", encode)

@@ -35,6 +35,8 @@ PLAIN: dict[Any, st.SearchStrategy[Any]] = {
 
 def values(annotation: Any) -> st.SearchStrategy[Any]:
     """Return a Hypothesis strategy for values of this type. Supports all types that the fields of rows have."""
+    if annotation is commands.Command:
+        return st.one_of([values(kind) for kind in commands.COMMANDS])
     if annotation in PLAIN:
         return PLAIN[annotation]
     if dataclasses.is_dataclass(annotation) and isinstance(annotation, type):

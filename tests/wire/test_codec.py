@@ -3,7 +3,6 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import random
-import typing
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +13,7 @@ from hypothesis import strategies as st
 
 from peercron.core import commands
 from peercron.core.command_result import Verdict
-from peercron.core.feature_level import SINCE, late_fields
+from peercron.core.feature_level import late_fields
 from peercron.core.model.idempotency import Answered
 from peercron.core.model.jobs import Cursor, Job
 from peercron.core.model.members import Configuration, Invitation, Member
@@ -22,14 +21,16 @@ from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState, LedgerEntry, Run
 from peercron.core.model.shared_state import Change, Key
 from peercron.core.model.snapshot_restore import Stage
+from peercron.core.reconciler.slice_mode import SlicePlan
+from peercron.core.stored_format import TAGS, since
 from peercron.wire import codec
 from peercron.wire.codec import UnknownRow, from_plain, pack_proposal, to_plain, unpack_proposal
 from tests.core import state_digest
-from tests.wire.format_listing import format_lines
+from tests.wire.format_listing import format_lines, replicated_types
 from tests.wire.random_rows import COMMANDS, DEFINITION, INTEGERS, values
 
 GOLDEN = Path(__file__).parent / "golden" / "proposals.txt"
-KINDS = typing.get_args(commands.Command)
+KINDS = tuple(commands.COMMANDS)
 calm = settings(derandomize=True, max_examples=20)
 
 
@@ -85,7 +86,7 @@ def test_the_format_has_not_changed() -> None:
     """
     assert codec.FORMAT == 1
     golden = [line.split() for line in GOLDEN.read_text().splitlines()]
-    assert [[codec.NAMES[type(x)], pack_proposal(proposal(x)).hex()] for x in COMMANDS] == golden
+    assert [[TAGS[type(x)], pack_proposal(proposal(x)).hex()] for x in COMMANDS] == golden
 
 
 def test_stored_bytes_are_readable() -> None:
@@ -94,8 +95,8 @@ def test_stored_bytes_are_readable() -> None:
 
 
 def test_each_type_tag_belongs_to_one_row_type() -> None:
-    assert len(set(codec.NAMES.values())) == len(codec.NAMES)
-    assert set(KINDS) <= set(codec.NAMES)
+    assert len(set(TAGS.values())) == len(TAGS)
+    assert set(KINDS) <= set(TAGS)
 
 
 def optional_fields(command: commands.Command) -> list[dataclasses.Field[Any]]:
@@ -126,12 +127,12 @@ def test_released_rows_have_not_changed() -> None:
     current, released = format_lines(), (GOLDEN.parent / "format.txt").read_text().splitlines()
     assert [line for line in released if line not in current] == []
     assert [line for line in current if line not in released] == [], (
-        "new rows or fields: add them with python -m tests.wire.format_listing"
+        "new rows or fields: add them with python -m tests.wire.golden"
     )
 
 
 def test_later_fields_are_last_and_have_defaults() -> None:
-    for row in {key[0] for key in SINCE if isinstance(key, tuple) and dataclasses.is_dataclass(key[0])}:
+    for row in filter(dataclasses.is_dataclass, [*replicated_types(), SlicePlan]):
         fields = tuple(f for f in dataclasses.fields(row) if not f.metadata.get("transient"))
         late = late_fields(row)
         assert fields[len(fields) - len(late) :] == late
@@ -150,17 +151,10 @@ class Newer:
 
     name: str
     overlap: Overlap = Overlap.FORBID
-    priority: int = 0
-    after: tuple[Overlap, ...] = ()
+    priority: int = since(2, default=0)
+    after: tuple[Overlap, ...] = since(2, default=())
 
 
-@pytest.fixture
-def later(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(SINCE, (Newer, "priority"), 2)
-    monkeypatch.setitem(SINCE, (Newer, "after"), 2)
-
-
-@pytest.mark.usefixtures("later")
 @pytest.mark.parametrize(
     ("row", "carried"),
     [
@@ -180,7 +174,6 @@ def test_a_later_field_is_written_only_when_it_differs_from_its_default(row: New
             from_plain(Older, carried)
 
 
-@pytest.mark.usefixtures("later")
 def test_members_of_both_versions_have_the_same_digest() -> None:
     assert state_digest.plain(Newer("x"))[1:] == state_digest.plain(Older("x"))[1:] == ("x", "forbid")
     assert state_digest.plain(Newer("x", priority=3))[1:] == ("x", "forbid", 3)

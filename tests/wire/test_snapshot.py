@@ -16,7 +16,7 @@ from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import AttemptFinished, Fire, OpenSession, PutJob, RunJob
-from peercron.core.feature_level import SINCE, level_of
+from peercron.core.feature_level import level_of
 from peercron.core.model.members import Role
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState
@@ -168,7 +168,7 @@ def test_a_snapshot_of_a_newer_version_says_that_this_node_is_too_old(chunks: li
 def test_a_later_field_of_the_state_is_written_only_when_it_differs_from_its_default(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setitem(SINCE, (ClusterState, "key_count"), 2)
+    monkeypatch.setattr(ClusterState.__dataclass_fields__["key_count"], "metadata", {"since": 2})
     state_digest._late_tables.cache_clear()
     snapshot._always_written.cache_clear()
     state = some_state(3, 50)

@@ -12,217 +12,60 @@ token. Tokens must be unique, so a command can make only one such grant.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
-from typing import Any
 
 from peercron.core import feature_level as levels
-from peercron.core.apply.alerts.channels import (
-    begin_message,
-    delete_channel,
-    record_delivery,
-    record_ping,
-    route_alerts,
-    set_channel,
+
+# These modules have the functions of the commands. Importing them fills APPLY.
+from peercron.core.apply import (  # noqa: F401
+    attempts,
+    audit,
+    backfill,
+    calendars,
+    cluster_pause,
+    contend_mode,
+    due_slots,
+    event_triggers,
+    health_results,
+    incoming_payloads,
+    job_file_uploads,
+    jobs,
+    leases,
+    locks,
+    member_sessions,
+    members,
+    message_queues,
+    placement_history,
+    placements,
+    pools,
+    queue_deliveries,
+    queue_item_runs,
+    runs,
+    shared_state,
+    slice_mode,
+    snapshot_restore,
+    tokens,
 )
-from peercron.core.apply.alerts.problems import report_problems, silence_alerts
-from peercron.core.apply.attempts import attempt_finished, attempt_ready, attempt_started, checkpoint
-from peercron.core.apply.audit import apply_for, record_change
-from peercron.core.apply.backfill import backfill
-from peercron.core.apply.calendars import delete_calendar, set_calendar
-from peercron.core.apply.cluster_pause import pause_cluster, resume_cluster
-from peercron.core.apply.contend_mode import contend
-from peercron.core.apply.due_slots import fire_slots
-from peercron.core.apply.event_triggers import call_hook, emit_event
+from peercron.core.apply.alerts import (  # noqa: F401
+    channels,
+    problems,
+)
+from peercron.core.apply.audit import apply_for
+from peercron.core.apply.declaration import APPLY
+from peercron.core.apply.flows import (  # noqa: F401
+    retry_and_cancel,
+)
 from peercron.core.apply.flows.downstream_jobs import notify_followers
-from peercron.core.apply.flows.retry_and_cancel import cancel_live_flow, retry_flow
-from peercron.core.apply.health_results import report_health
 from peercron.core.apply.idempotency import answer_once
-from peercron.core.apply.incoming_payloads import stage_payload
-from peercron.core.apply.job_file_uploads import adopt_jobs, stage_jobs
-from peercron.core.apply.jobs import apply_jobs, delete_job, pause_job, put_job, resume_job, run_job
-from peercron.core.apply.leases import close_client, expire_lease, open_client
-from peercron.core.apply.locks import acquire_lock, grant_lock, release_lock, remove_waiter
-from peercron.core.apply.member_sessions import expire_session, open_session
-from peercron.core.apply.members import drain_member, invite, uninvite
-from peercron.core.apply.message_queues import delete_queue, purge_queue, put_item, put_queue, replay_items
-from peercron.core.apply.placement_history import fail_back
-from peercron.core.apply.placements import place_run
-from peercron.core.apply.pools import delete_pool, set_pool
-from peercron.core.apply.queue_deliveries import ack_items, extend_delivery, nack_items, receive_items
-from peercron.core.apply.queue_item_runs import take_item
-from peercron.core.apply.runs import cancel_run
-from peercron.core.apply.shared_state import delete_key, incr_key, put_key
-from peercron.core.apply.slice_mode import arrange_slices, record_slices
-from peercron.core.apply.snapshot_restore import (
-    abandon_restore,
-    adopt_snapshot,
-    begin_restore,
-    end_runs,
-    stage_snapshot,
-)
-from peercron.core.apply.tokens import create_token, revoke_token
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import (
-    AbandonRestore,
-    AckItems,
-    AcquireLock,
-    AdoptJobs,
-    AdoptSnapshot,
-    ApplyJobs,
-    ArrangeSlices,
-    AttemptFinished,
-    AttemptReady,
-    AttemptStarted,
-    Backfill,
-    BeginMessage,
-    BeginRestore,
-    CallHook,
-    CancelFlow,
-    CancelRun,
-    Checkpoint,
-    CloseClient,
-    Command,
-    Contend,
-    CreateToken,
-    DeleteCalendar,
-    DeleteChannel,
-    DeleteJob,
-    DeleteKey,
-    DeletePool,
-    DeleteQueue,
-    DrainMember,
-    EmitEvent,
-    EndRuns,
-    ExpireLease,
-    ExpireSession,
-    ExtendDelivery,
-    FailBack,
-    Fire,
-    ForsakeLock,
-    GrantLock,
-    IncrKey,
-    Invite,
-    NackItems,
-    OpenClient,
-    OpenSession,
-    PauseCluster,
-    PauseJob,
-    PlaceRun,
-    Proposal,
-    PurgeQueue,
-    PutItem,
-    PutJob,
-    PutKey,
-    PutQueue,
-    ReceiveItems,
-    RecordChange,
-    RecordDelivery,
-    RecordPing,
-    RecordSlices,
-    ReleaseLock,
-    ReplayItems,
-    ReportHealth,
-    ReportProblems,
-    ResumeCluster,
-    ResumeJob,
-    RetryFlow,
-    RevokeToken,
-    RouteAlerts,
-    RunJob,
-    SetCalendar,
-    SetChannel,
-    SetPool,
-    SilenceAlerts,
-    StageJobs,
-    StagePayload,
-    StageSnapshot,
-    TakeItem,
-    Uninvite,
-)
+from peercron.core.commands import COMMANDS, Command, Proposal
+from peercron.core.commands.members import OpenSession
 from peercron.core.feature_level import level_of, objection
 from peercron.core.limits import RESULTS_PER_SESSION_MAX
 from peercron.core.reasons import stored
 
 __all__ = ["apply", "apply_proposal"]
-
-#: Command type -> the function that applies it. Each function takes only its own command type, hence `Any`.
-APPLY: dict[type[Command], Callable[[ClusterState, Any], Verdict]] = {
-    OpenSession: open_session,
-    ExpireSession: expire_session,
-    Invite: invite,
-    Uninvite: uninvite,
-    DrainMember: drain_member,
-    PutJob: put_job,
-    ApplyJobs: apply_jobs,
-    DeleteJob: delete_job,
-    PauseJob: pause_job,
-    ResumeJob: resume_job,
-    RunJob: run_job,
-    FailBack: fail_back,
-    AttemptReady: attempt_ready,
-    Contend: contend,
-    CancelRun: cancel_run,
-    Fire: fire_slots,
-    PlaceRun: place_run,
-    AttemptStarted: attempt_started,
-    AttemptFinished: attempt_finished,
-    Checkpoint: checkpoint,
-    PutKey: put_key,
-    DeleteKey: delete_key,
-    IncrKey: incr_key,
-    BeginRestore: begin_restore,
-    StageSnapshot: stage_snapshot,
-    EndRuns: end_runs,
-    AdoptSnapshot: adopt_snapshot,
-    AbandonRestore: abandon_restore,
-    SetPool: set_pool,
-    SetCalendar: set_calendar,
-    DeleteCalendar: delete_calendar,
-    PauseCluster: pause_cluster,
-    ResumeCluster: resume_cluster,
-    Backfill: backfill,
-    DeletePool: delete_pool,
-    OpenClient: open_client,
-    CloseClient: close_client,
-    ExpireLease: expire_lease,
-    RecordSlices: record_slices,
-    ArrangeSlices: arrange_slices,
-    ReportHealth: report_health,
-    PutQueue: put_queue,
-    DeleteQueue: delete_queue,
-    PutItem: put_item,
-    ReceiveItems: receive_items,
-    AckItems: ack_items,
-    NackItems: nack_items,
-    ExtendDelivery: extend_delivery,
-    PurgeQueue: purge_queue,
-    ReplayItems: replay_items,
-    TakeItem: take_item,
-    AcquireLock: acquire_lock,
-    GrantLock: grant_lock,
-    ReleaseLock: release_lock,
-    ForsakeLock: remove_waiter,
-    CallHook: call_hook,
-    EmitEvent: emit_event,
-    CreateToken: create_token,
-    RevokeToken: revoke_token,
-    StagePayload: stage_payload,
-    StageJobs: stage_jobs,
-    AdoptJobs: adopt_jobs,
-    RecordChange: record_change,
-    RetryFlow: retry_flow,
-    CancelFlow: cancel_live_flow,
-    SetChannel: set_channel,
-    DeleteChannel: delete_channel,
-    RouteAlerts: route_alerts,
-    BeginMessage: begin_message,
-    RecordDelivery: record_delivery,
-    ReportProblems: report_problems,
-    SilenceAlerts: silence_alerts,
-    RecordPing: record_ping,
-}
 
 
 def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
@@ -232,6 +75,7 @@ def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
     Only MemoryError is re-raised, because it can happen on one member alone. If that member refused the command, its
     state would differ from that of the other members.
 
+    >>> from peercron.core.commands.shared_state import PutKey
     >>> apply(ClusterState(), PutKey("default", "stock", b"10"), now_ms=1_000)
     Done(index=1, value=1)
     """
@@ -338,4 +182,4 @@ def _stale_session(state: ClusterState, proposal: Proposal) -> Refused:
     return refuse(state.index, Refusal.STALE_SESSION, "stale_proposal", proposal.seq, proposal.session, proposal.member)
 
 
-assert APPLY.keys() == set(Command.__args__), "APPLY must have a function for each command"
+assert APPLY.keys() == set(COMMANDS), f"no function applies {set(COMMANDS) - APPLY.keys()}: see `applies`"

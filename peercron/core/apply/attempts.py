@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.locks import free_locks_of_attempt
 from peercron.core.apply.pools import notify_pool_queue
 from peercron.core.apply.queue_item_runs import return_item_of_run
@@ -49,6 +50,7 @@ PAUSES_LEVEL = 2
 assert OUTCOMES.keys() | {AttemptState.LOST, AttemptState.REFUSED} | LIVE_ATTEMPT_STATES == set(AttemptState)
 
 
+@applies(AttemptReady)
 def attempt_ready(state: ClusterState, command: AttemptReady) -> Verdict:
     """Record that the attempt's process waits at the barrier of a parallel run."""
     run, attempt = _live_attempt(state, command.run_id, command.token)
@@ -64,6 +66,7 @@ def attempt_ready(state: ClusterState, command: AttemptReady) -> Verdict:
     return Done(state.index, command.token)
 
 
+@applies(AttemptStarted)
 def attempt_started(state: ClusterState, command: AttemptStarted) -> Verdict:
     """Record the start of an attempt."""
     run, attempt = _live_attempt(state, command.run_id, command.token)
@@ -87,6 +90,7 @@ def _start(state: ClusterState, run: Run, attempt: Attempt, started_ms: int) -> 
     return run, started
 
 
+@applies(AttemptFinished)
 def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
     """Record the outcome of an attempt, then end the run or retry it."""
     if command.outcome in LIVE_ATTEMPT_STATES:
@@ -133,6 +137,7 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
     return Done(state.index, command.token)
 
 
+@applies(Checkpoint)
 def checkpoint(state: ClusterState, command: Checkpoint) -> Verdict:
     """Save the progress of a run for its next attempt. Only the live attempt may do this."""
     run, attempt = _live_attempt(state, command.run_id, command.token)

@@ -7,43 +7,23 @@ from collections.abc import Callable
 from functools import cache
 from typing import Final
 
+from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands import (
-    AckItems,
-    AcquireLock,
+    COMMANDS,
     ApplyJobs,
-    Checkpoint,
-    CloseClient,
     Command,
-    DeleteKey,
-    ExtendDelivery,
-    ForsakeLock,
-    IncrKey,
-    NackItems,
-    OpenClient,
-    PutItem,
     PutJob,
-    PutKey,
-    ReceiveItems,
     RecordChange,
-    ReleaseLock,
     RouteAlerts,
-    StageJobs,
-    StagePayload,
 )
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.reasons import shortened
 from peercron.units import counted
 
-#: Commands that change application data. They are frequent, so the audit log stores them separately. Otherwise they
-#: would push out the entries about jobs, members and tokens.
-DATA_CHANGES: Final = frozenset(
-    {
-        *(PutKey, DeleteKey, IncrKey, PutItem, ReceiveItems, AckItems, NackItems, ExtendDelivery),
-        *(AcquireLock, ReleaseLock, ForsakeLock, OpenClient, CloseClient, Checkpoint, StagePayload, StageJobs),
-    }
-)
+#: The commands that change application data; see `Command.is_data`.
+DATA_CHANGES: Final = frozenset(kind for kind in COMMANDS if kind.is_data)
 #: Fields that name what a command acts on. The audit log uses the first of them that the command has.
 _NAMES: Final = ("key", "name", "run_id", "flow_id", "address", "member", "restore_id", "pattern")
 
@@ -62,11 +42,12 @@ def apply_for(state: ClusterState, by: str, command: Command, change: Callable[[
     # A repeated request leaves the index unchanged, and must not get a second audit entry.
     if type(verdict) is Done and state.index != index:
         what, name = change_of(command)
-        events.audit.add(state.index, state.now_ms, what, name, by, is_data=type(command) in DATA_CHANGES)
+        events.audit.add(state.index, state.now_ms, what, name, by, is_data=command.is_data)
         state.notify("event", "", "")
     return verdict
 
 
+@applies(RecordChange)
 def record_change(state: ClusterState, command: RecordChange) -> Verdict:
     """Accept the command. Its only effect is the entry that `apply_for` adds to the audit log."""
     if max(len(command.what), len(command.name)) > NAME_LENGTH_MAX:
@@ -77,6 +58,7 @@ def record_change(state: ClusterState, command: RecordChange) -> Verdict:
 def change_of(command: Command) -> tuple[str, str]:
     """Return the command's action and the name of the resource that it acts on, for the audit log.
 
+    >>> from peercron.core.commands.shared_state import PutKey
     >>> change_of(PutKey("default", "stock", b"10"))
     ('put_key', 'default/stock')
     """

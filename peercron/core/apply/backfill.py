@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 
 from peercron.core.apply import ledger
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.jobs import find
 from peercron.core.apply.runs import enqueue
 from peercron.core.cluster_state import ClusterState
@@ -18,6 +19,7 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.queries.runs import entries_of, live_runs
 
 
+@applies(Backfill)
 def backfill(state: ClusterState, command: Backfill) -> Verdict:
     """Create runs for past slots. Returns how many were created.
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands import DeleteCalendar, SetCalendar
@@ -14,6 +15,7 @@ from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_rule
 
 
+@applies(SetCalendar)
 def set_calendar(state: ClusterState, command: SetCalendar) -> Verdict:
     """Create or replace a calendar. The new rules apply to all slots that have no run or ledger entry yet."""
     if not is_valid_name(command.name):
@@ -30,6 +32,7 @@ def set_calendar(state: ClusterState, command: SetCalendar) -> Verdict:
     return Done(state.index, command.name)
 
 
+@applies(DeleteCalendar)
 def delete_calendar(state: ClusterState, command: DeleteCalendar) -> Verdict:
     """Delete a calendar that no job uses."""
     name = command.name

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Verdict
 from peercron.core.commands import PauseCluster, ResumeCluster
 
 
+@applies(PauseCluster)
 def pause_cluster(state: ClusterState, command: PauseCluster) -> Verdict:
     """Pause all schedules. Live runs continue, and jobs can still be run by hand."""
     return _set_paused(state, paused=True)
 
 
+@applies(ResumeCluster)
 def resume_cluster(state: ClusterState, command: ResumeCluster) -> Verdict:
     """Resume the schedules. Slots that became due in the pause are skipped."""
     return _set_paused(state, paused=False)

@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from peercron.core.apply import shards
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.runs import advance
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
@@ -15,6 +16,7 @@ from peercron.core.commands import Contend
 from peercron.core.queries.member_names_and_sessions import has_open_session
 
 
+@applies(Contend)
 def contend(state: ClusterState, command: Contend) -> Verdict:
     """Add a shard for a node that contends for the run. Returns the shard's number.
 

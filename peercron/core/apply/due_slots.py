@@ -9,6 +9,7 @@ from itertools import pairwise
 
 from peercron.core.apply import ledger
 from peercron.core.apply.alerts.problems import note_missed_slot
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.runs import admit
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
@@ -27,6 +28,7 @@ NO_LEADER = coded("no_leader")
 PAUSES_LEVEL = 3
 
 
+@applies(Fire)
 def fire_slots(state: ClusterState, command: Fire) -> Verdict:
     """Create runs for the due slots in the planner's command, or record why they get none.
 

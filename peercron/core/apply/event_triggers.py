@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.apply import ledger
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.incoming_payloads import drop_upload, keep_payload, take_payload
 from peercron.core.apply.message_queues import ARRIVALS
 from peercron.core.apply.runs import admit
@@ -42,6 +43,7 @@ def run_on_event(
     return run_id
 
 
+@applies(CallHook)
 def call_hook(state: ClusterState, command: CallHook) -> Verdict:
     """Run a job because its webhook was called. Returns the id of the run, or of the ledger entry if it is skipped."""
     uid = state.job_uids.get(command.key)
@@ -63,6 +65,7 @@ def call_hook(state: ClusterState, command: CallHook) -> Verdict:
     return Done(state.index, run_id)
 
 
+@applies(EmitEvent)
 def emit_event(state: ClusterState, command: EmitEvent) -> Verdict:
     """Trigger the jobs that wait for the event. Returns the number of these jobs; zero is not an error."""
     if not is_valid_name(command.namespace) or not is_valid_name(command.name):

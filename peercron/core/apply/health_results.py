@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.placement_history import note_unfit
 from peercron.core.apply.probe_triggers import note_probe
 from peercron.core.cluster_state import ClusterState
@@ -22,6 +23,7 @@ from peercron.core.reasons import free_text
 Gone = Callable[[str, str, str, bool], bool]
 
 
+@applies(ReportHealth)
 def report_health(state: ClusterState, command: ReportHealth) -> Verdict:
     """Store the check results that a member reports. Returns how many of them are new or have changed.
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import CallHook, StagePayload
@@ -21,6 +22,7 @@ from peercron.core.model.incoming_payloads import Payload, PayloadUpload
 from peercron.core.queries.packed_runs import id_of_packed
 
 
+@applies(StagePayload)
 def stage_payload(state: ClusterState, command: StagePayload) -> Verdict:
     """Store a part of a payload. Returns the id of the upload."""
     upload_id, size = command.upload or state.index, len(command.data)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.jobs import apply_checked_jobs, refusal_of_file
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
@@ -16,6 +17,7 @@ from peercron.core.model.job_file_uploads import StagedFile
 from peercron.core.validation.jobs import flaw
 
 
+@applies(StageJobs)
 def stage_jobs(state: ClusterState, command: StageJobs) -> Verdict:
     """Check and keep one part of a job file. Returns the number of jobs in all parts that have arrived."""
     if not 0 < len(command.file_id) <= NAME_LENGTH_MAX or command.part.number < 0:
@@ -39,6 +41,7 @@ def stage_jobs(state: ClusterState, command: StageJobs) -> Verdict:
     return Done(state.index, file.size)
 
 
+@applies(AdoptJobs)
 def adopt_jobs(state: ClusterState, command: AdoptJobs) -> Verdict:
     """Apply all parts of a file, or none. Returns how many jobs were created, changed or deleted."""
     file = state.staged_files.get(command.file_id)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from peercron.core.apply import ledger, placement_history
 from peercron.core.apply.alerts.problems import forget_problems
 from peercron.core.apply.calendars import unknown_calendar
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.dependency_index import flaw_of_dependencies, follow_upstreams, unfollow_upstreams
 from peercron.core.apply.flows.lifecycle import flow_to_repeat, reopen_step
 from peercron.core.apply.health_results import drop_results_of_changed_checks, drop_results_of_job
@@ -31,6 +32,7 @@ from peercron.core.reasons import coded
 from peercron.core.validation.jobs import flaw
 
 
+@applies(PutJob)
 def put_job(state: ClusterState, command: PutJob) -> Verdict:
     """Create or replace a job. Returns its revision."""
     definition = command.definition
@@ -54,6 +56,7 @@ def put_job(state: ClusterState, command: PutJob) -> Verdict:
     return Done(state.index, job.revision)
 
 
+@applies(ApplyJobs)
 def apply_jobs(state: ClusterState, command: ApplyJobs) -> Verdict:
     """Apply all definitions of a file, or refuse the whole file. Returns how many jobs were created, changed or
     deleted.
@@ -76,6 +79,7 @@ def apply_checked_jobs(state: ClusterState, command: ApplyJobs) -> Verdict:
     return Done(state.index, changed)
 
 
+@applies(DeleteJob)
 def delete_job(state: ClusterState, command: DeleteJob) -> Verdict:
     """Delete a job. Returns its uid. The command is refused while another job lists this job in `after`."""
     job = find(state, command.key)
@@ -90,6 +94,7 @@ def delete_job(state: ClusterState, command: DeleteJob) -> Verdict:
     return Done(state.index, job.uid)
 
 
+@applies(PauseJob)
 def pause_job(state: ClusterState, command: PauseJob) -> Verdict:
     """Pause the schedule of a job. Returns the job's revision.
 
@@ -113,6 +118,7 @@ def pause_job(state: ClusterState, command: PauseJob) -> Verdict:
     return Done(state.index, job.revision)
 
 
+@applies(ResumeJob)
 def resume_job(state: ClusterState, command: ResumeJob) -> Verdict:
     """Resume the schedule of a job. Returns the job's revision."""
     job = find(state, command.key)
@@ -124,6 +130,7 @@ def resume_job(state: ClusterState, command: ResumeJob) -> Verdict:
     return Done(state.index, job.revision)
 
 
+@applies(RunJob)
 def run_job(state: ClusterState, command: RunJob) -> Verdict:
     """Run a job by hand. Returns the id of the run, or of the ledger entry if the overlap policy skips the run."""
     job = find(state, command.key)

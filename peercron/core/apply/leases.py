@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import CloseClient, ExpireLease, OpenClient
@@ -83,6 +84,7 @@ def end_lease(state: ClusterState, lease_id: int) -> bool:
     return True
 
 
+@applies(ExpireLease)
 def expire_lease(state: ClusterState, command: ExpireLease) -> Verdict:
     """End a lease that was not renewed within its lifetime."""
     lease = state.leases.get(command.lease)
@@ -93,6 +95,7 @@ def expire_lease(state: ClusterState, command: ExpireLease) -> Verdict:
     return Done(state.index, command.lease)
 
 
+@applies(OpenClient)
 def open_client(state: ClusterState, command: OpenClient) -> Verdict:
     """Open a client session. Returns its id."""
     if len(command.label) > NAME_LENGTH_MAX:
@@ -103,6 +106,7 @@ def open_client(state: ClusterState, command: OpenClient) -> Verdict:
     return Done(state.index, begin_lease(state, Lease(LeaseKind.CLIENT, command.ttl_ms, "", command.label)))
 
 
+@applies(CloseClient)
 def close_client(state: ClusterState, command: CloseClient) -> Verdict:
     """Close a client session and release everything that it holds."""
     if not is_open(state, command.client):

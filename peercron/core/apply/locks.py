@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.leases import CLIENT_ENDS, ENDS, begin_lease, drop_lease, refusal_of_ttl
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -43,6 +44,7 @@ from peercron.core.reasons import coded, shortened
 # Commands
 
 
+@applies(AcquireLock)
 def acquire_lock(state: ClusterState, command: AcquireLock) -> Verdict:
     """Grant the lock, or let the claim wait in the queue. Decode the result with `commands.locks.lock_result`."""
     key = f"{command.namespace}/{command.name}"
@@ -86,6 +88,7 @@ def _acquire_again(state: ClusterState, command: AcquireLock, key: str, known: i
     return Done(state.index, str(known))
 
 
+@applies(GrantLock)
 def grant_lock(state: ClusterState, command: GrantLock) -> Verdict:
     """Grant the lock to the first waiter. Returns the token, or 0 if no waiter got the lock.
 
@@ -99,6 +102,7 @@ def grant_lock(state: ClusterState, command: GrantLock) -> Verdict:
     return Done(state.index, state.index if state.last_token == state.index else 0)
 
 
+@applies(ReleaseLock)
 def release_lock(state: ClusterState, command: ReleaseLock) -> Verdict:
     """Release the lock. Returns the token."""
     key = f"{command.namespace}/{command.name}"
@@ -109,6 +113,7 @@ def release_lock(state: ClusterState, command: ReleaseLock) -> Verdict:
     return Done(state.index, command.token)
 
 
+@applies(ForsakeLock)
 def remove_waiter(state: ClusterState, command: ForsakeLock) -> Verdict:
     """Remove a waiter. Returns 0, or the fencing token if the waiter has acquired the lock meanwhile and keeps it."""
     key = f"{command.namespace}/{command.name}"

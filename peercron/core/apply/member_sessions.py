@@ -9,6 +9,7 @@ from dataclasses import replace
 from peercron.core.apply.alerts.problems import forget_node, note_node
 from peercron.core.apply.attempts import lose_attempt
 from peercron.core.apply.contend_mode import remove_candidate_everywhere
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.feature_level import raise_level
 from peercron.core.apply.health_results import drop_passing_results_of_member, drop_results_of_session
 from peercron.core.apply.locks import drop_waiters_of_member
@@ -32,6 +33,7 @@ from peercron.core.names import is_valid_name
 from peercron.core.reasons import coded
 
 
+@applies(OpenSession)
 def open_session(state: ClusterState, command: OpenSession) -> Verdict:
     """Open the session of a member. Returns the session's number."""
     session = command.session
@@ -78,6 +80,7 @@ def _change_runs_max(state: ClusterState, command: OpenSession, known: Member) -
     return Done(state.index, command.session)
 
 
+@applies(ExpireSession)
 def expire_session(state: ClusterState, command: ExpireSession) -> Verdict:
     """End a session that the member has not renewed, or that the member itself ends before it stops."""
     member = state.members.get(command.member)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.node_capacity_queues import renew_room_queues
 from peercron.core.apply.placement_history import note_undrained
 from peercron.core.cluster_state import ClusterState
@@ -13,6 +14,7 @@ from peercron.core.names import is_valid_name
 from peercron.core.queries.member_names_and_sessions import name_of
 
 
+@applies(Invite)
 def invite(state: ClusterState, command: Invite) -> Verdict:
     """Invite a node to join. Returns the node's address."""
     refused = _refusal(state, command)
@@ -26,6 +28,7 @@ def invite(state: ClusterState, command: Invite) -> Verdict:
     return Done(state.index, command.address)
 
 
+@applies(Uninvite)
 def uninvite(state: ClusterState, command: Uninvite) -> Verdict:
     """Withdraw an invitation."""
     if state.invitations.pop(command.address, None) is None:
@@ -33,6 +36,7 @@ def uninvite(state: ClusterState, command: Uninvite) -> Verdict:
     return Done(state.index, command.address)
 
 
+@applies(DrainMember)
 def drain_member(state: ClusterState, command: DrainMember) -> Verdict:
     """Drain a member, or end its drain. A drained member gets no new work."""
     if command.member not in (state.seats or state.members):

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from itertools import islice
 
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.leases import drop_lease
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -164,6 +165,7 @@ def next_place(state: ClusterState) -> int:
     return state.last_place
 
 
+@applies(PutItem)
 def put_item(state: ClusterState, command: PutItem) -> Verdict:
     """Put an item into a queue. Returns the id of the item."""
     put = enqueue(
@@ -238,6 +240,7 @@ def refused_queue(state: ClusterState, namespace: str, name: str) -> Refused | N
     return None
 
 
+@applies(PutQueue)
 def put_queue(state: ClusterState, command: PutQueue) -> Verdict:
     """Create a queue or replace its settings. Returns its revision."""
     key = f"{command.namespace}/{command.name}"
@@ -257,6 +260,7 @@ def put_queue(state: ClusterState, command: PutQueue) -> Verdict:
     return Done(state.index, state.queues[key].revision)
 
 
+@applies(DeleteQueue)
 def delete_queue(state: ClusterState, command: DeleteQueue) -> Verdict:
     """Delete an empty queue."""
     key = f"{command.namespace}/{command.name}"
@@ -270,6 +274,7 @@ def delete_queue(state: ClusterState, command: DeleteQueue) -> Verdict:
     return Done(state.index)
 
 
+@applies(PurgeQueue)
 def purge_queue(state: ClusterState, command: PurgeQueue) -> Verdict:
     """Delete all items of a queue. Returns how many."""
     key = f"{command.namespace}/{command.name}"
@@ -289,6 +294,7 @@ def purge_queue(state: ClusterState, command: PurgeQueue) -> Verdict:
     return Done(state.index, len(items))
 
 
+@applies(ReplayItems)
 def replay_items(state: ClusterState, command: ReplayItems) -> Verdict:
     """Move dead letters back to the end of the queue from which they came, and reset their attempts. Returns how many
     were moved.

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import FailBack
@@ -88,6 +89,7 @@ def note_undrained(state: ClusterState, member_id: str) -> None:
         state.wellness[member_id] = replace(known, well_ms=state.now_ms)
 
 
+@applies(FailBack)
 def fail_back(state: ClusterState, command: FailBack) -> Verdict:
     """Give the future runs of a standby job to the first eligible node in the job's order. Returns the node's name."""
     uid = state.job_uids.get(command.key)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from peercron.core import placement
 from peercron.core.apply.attempt_grants import held_up, is_shared
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.pools import is_missing_in_pool_queue
 from peercron.core.apply.runs import advance, end, place, settle, shard_waits_for, start, turn_has_come
 from peercron.core.cluster_state import ClusterState
@@ -40,6 +41,7 @@ def _is_simple(job: Job, run: Run) -> bool:
     return not run.parent and not is_shared(job, run) and not (run.definition or job.definition).order
 
 
+@applies(PlaceRun)
 def place_run(state: ClusterState, command: PlaceRun) -> Verdict:
     """Start the run if it can start now. Otherwise update why it waits, and in which queues.
 

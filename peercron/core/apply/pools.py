@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import islice
 
+from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands import DeletePool, SetPool
@@ -15,6 +16,7 @@ from peercron.core.queries.capacity import job_full, pool_full, pool_use
 from peercron.core.queries.retries import start_delay
 
 
+@applies(SetPool)
 def set_pool(state: ClusterState, command: SetPool) -> Verdict:
     """Create or resize a pool. Returns its size. If the pool now has room, the planner starts waiting runs."""
     if not is_valid_name(command.name):
@@ -29,6 +31,7 @@ def set_pool(state: ClusterState, command: SetPool) -> Verdict:
     return Done(state.index, command.size)
 
 
+@applies(DeletePool)
 def delete_pool(state: ClusterState, command: DeletePool) -> Verdict:
     """Delete a pool that no job uses."""
     if command.name not in state.pools:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.leases import ENDS, begin_lease, drop_lease, refusal_of_ttl
 from peercron.core.apply.message_queues import (
     forget,
@@ -40,6 +41,7 @@ from peercron.core.reasons import coded, free_text, shortened, stored
 VISIBILITY_TIMEOUT = coded("visibility_timeout")
 
 
+@applies(ReceiveItems)
 def receive_items(state: ClusterState, command: ReceiveItems) -> Verdict:
     """Receive items. Returns the token of the delivery, or None if no item is ready."""
     key = f"{command.namespace}/{command.name}"
@@ -83,6 +85,7 @@ def create_delivery(state: ClusterState, queue: Queue, most: int, owner: str) ->
     return token
 
 
+@applies(AckItems)
 def ack_items(state: ClusterState, command: AckItems) -> Verdict:
     """Remove processed items from the queue. Returns how many items the delivery still has."""
     delivery = state.deliveries.get(command.token)
@@ -92,6 +95,7 @@ def ack_items(state: ClusterState, command: AckItems) -> Verdict:
     return Done(state.index, _remaining(state, command.token))
 
 
+@applies(NackItems)
 def nack_items(state: ClusterState, command: NackItems) -> Verdict:
     """Return items to the queue. Items that have no attempt left become dead letters instead.
 
@@ -107,6 +111,7 @@ def nack_items(state: ClusterState, command: NackItems) -> Verdict:
     return Done(state.index, _remaining(state, command.token))
 
 
+@applies(ExtendDelivery)
 def extend_delivery(state: ClusterState, command: ExtendDelivery) -> Verdict:
     """Set a new visibility timeout for the delivery. The timeout counts from now."""
     if command.token not in state.deliveries or command.token not in state.leases:

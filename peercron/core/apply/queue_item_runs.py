@@ -14,6 +14,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from peercron.core.apply import ledger
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import begin_flow
 from peercron.core.apply.message_queues import DEPARTURES
 from peercron.core.apply.queue_deliveries import create_delivery, remove_item_of_run, return_items, take_from_delivery
@@ -33,6 +34,7 @@ from peercron.core.queries.runs import live_runs
 from peercron.core.reasons import coded
 
 
+@applies(TakeItem)
 def take_item(state: ClusterState, command: TakeItem) -> Verdict:
     """Start a run for the next item of the job's queue. Returns the id of the run.
 

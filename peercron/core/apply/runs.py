@@ -25,6 +25,7 @@ from itertools import islice
 from peercron.core import placement
 from peercron.core.apply import ledger, placement_history, shards
 from peercron.core.apply.attempt_grants import NEXT_GRANT, SHARED_LEVEL, grant, held_up, is_shared, wait
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import add_run, begin_flow, has_begun, waits_for_flow
 from peercron.core.apply.job_locks import leave_lock_queue
 from peercron.core.apply.node_capacity_queues import stop_waiting, wait_for_room
@@ -476,6 +477,7 @@ def cancel(state: ClusterState, run: Run, reason: str) -> None:
             settle(state, asked)
 
 
+@applies(CancelRun)
 def cancel_run(state: ClusterState, command: CancelRun) -> Verdict:
     """Cancel a run. Returns "cancelled" if it was queued, or "running" if its node has to end it first."""
     run = find_run(state, command.run_id)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.leases import ENDS, begin_lease, drop_lease, refusal_of_ttl
 from peercron.core.apply.shared_state_history import note_change
 from peercron.core.apply.state_condition_triggers import evaluate_conditions, run_if_now_true
@@ -21,6 +22,7 @@ from peercron.core.reasons import coded
 _NUMBER = re.compile(rb"\s*(-?(?:0|[1-9]\d{0,18}))\s*")
 
 
+@applies(PutKey)
 def put_key(state: ClusterState, command: PutKey) -> Verdict:
     """Write a key. Returns its revision. If the key exists, the command's TTL replaces the key's old TTL."""
     index, namespace, name = state.index, command.namespace, command.key
@@ -38,6 +40,7 @@ def put_key(state: ClusterState, command: PutKey) -> Verdict:
     return Done(index, index)
 
 
+@applies(IncrKey)
 def incr_key(state: ClusterState, command: IncrKey) -> Verdict:
     """Add to the integer in a key. Returns the sum. The key's new revision is the index of the command."""
     index, namespace, name = state.index, command.namespace, command.key
@@ -56,6 +59,7 @@ def incr_key(state: ClusterState, command: IncrKey) -> Verdict:
     return Done(index, total)
 
 
+@applies(DeleteKey)
 def delete_key(state: ClusterState, command: DeleteKey) -> Verdict:
     """Delete a key. Returns its last revision."""
     present = state.keys.get(command.namespace, {}).get(command.key)

@@ -8,6 +8,7 @@ from itertools import pairwise
 
 from peercron.core.apply import ledger
 from peercron.core.apply.attempts import clipped
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import add_run, begin_flow
 from peercron.core.apply.runs import count
 from peercron.core.cluster_state import ClusterState
@@ -44,6 +45,7 @@ def arrange(state: ClusterState, job: Job) -> bool:
     return arranged != present
 
 
+@applies(ArrangeSlices)
 def arrange_slices(state: ClusterState, command: ArrangeSlices) -> Verdict:
     """For all jobs that have slices, assign the slices to the current nodes. Returns how many jobs have changed."""
     if command.roster_revision != state.roster_revision:
@@ -75,6 +77,7 @@ def rename(state: ClusterState, names: Mapping[str, str]) -> None:
         state.touch(uid)
 
 
+@applies(RecordSlices)
 def record_slices(state: ClusterState, command: RecordSlices) -> Verdict:
     """Record the outcomes that a node reports. Returns how many were new."""
     refused = _refusal(state, command)

@@ -16,6 +16,7 @@ from hashlib import blake2b
 from typing import Final
 
 from peercron.core.apply.attempts import lose_attempt
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.downstream_jobs import notify_followers
 from peercron.core.apply.locks import drop_waiters_of_member
 from peercron.core.apply.raft_configuration import begin_generation, remember_names
@@ -68,6 +69,7 @@ def taken() -> tuple[str, ...]:
     return tuple(name for name in replicated if name not in KEPT)
 
 
+@applies(BeginRestore)
 def begin_restore(state: ClusterState, command: BeginRestore) -> Verdict:
     """Begin a restore, or continue one that has begun. Returns the index at which the restore began."""
     refused = _flaw(state, command) or _occupied(state, command.restore_id, force=command.force)
@@ -85,6 +87,7 @@ def begin_restore(state: ClusterState, command: BeginRestore) -> Verdict:
     return Done(state.index, stage.begun)
 
 
+@applies(StageSnapshot)
 def stage_snapshot(state: ClusterState, command: StageSnapshot) -> Verdict:
     """Store one part of the snapshot. Returns the part's sequence number."""
     stage, size = state.stage, len(command.data)
@@ -103,6 +106,7 @@ def stage_snapshot(state: ClusterState, command: StageSnapshot) -> Verdict:
     return Done(state.index, command.part)
 
 
+@applies(EndRuns)
 def end_runs(state: ClusterState, command: EndRuns) -> Verdict:
     """Cancel all runs. Returns the number of live attempts, which their nodes must still end."""
     stage = state.stage
@@ -115,6 +119,7 @@ def end_runs(state: ClusterState, command: EndRuns) -> Verdict:
     return Done(state.index, len_of(state.live_attempts))
 
 
+@applies(AdoptSnapshot)
 def adopt_snapshot(state: ClusterState, command: AdoptSnapshot) -> Verdict:
     """Replace the cluster's data with the snapshot. Returns the new generation."""
     stage = state.stage
@@ -138,6 +143,7 @@ def adopt_snapshot(state: ClusterState, command: AdoptSnapshot) -> Verdict:
     return Done(state.index, state.generation)
 
 
+@applies(AbandonRestore)
 def abandon_restore(state: ClusterState, command: AbandonRestore) -> Verdict:
     """End a restore before it has replaced any data, and drop its uploaded parts."""
     stage = state.stage

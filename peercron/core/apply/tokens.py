@@ -4,6 +4,7 @@ there are other tokens.
 
 from __future__ import annotations
 
+from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import CreateToken, RevokeToken
@@ -13,6 +14,7 @@ from peercron.core.names import is_valid_name
 from peercron.core.reasons import coded
 
 
+@applies(CreateToken)
 def create_token(state: ClusterState, command: CreateToken) -> Verdict:
     """Create an access token. An expired token of the same name is replaced."""
     flaw = _flaw(command)
@@ -34,6 +36,7 @@ def create_token(state: ClusterState, command: CreateToken) -> Verdict:
     return Done(state.index, command.name)
 
 
+@applies(RevokeToken)
 def revoke_token(state: ClusterState, command: RevokeToken) -> Verdict:
     """Revoke an access token."""
     digest = _digest_of(state, command.name)

@@ -10,6 +10,26 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+# These modules declare the commands. Importing them fills COMMANDS.
+from peercron.core.commands import (  # noqa: F401
+    alerts,
+    audit,
+    calendars,
+    cluster_pause,
+    external_triggers,
+    health_results,
+    jobs,
+    leases,
+    locks,
+    members,
+    message_queues,
+    pools,
+    runs,
+    shared_state,
+    slice_mode,
+    snapshot_restore,
+    tokens,
+)
 from peercron.core.commands.alerts import (
     BeginMessage,
     DeleteChannel,
@@ -23,6 +43,7 @@ from peercron.core.commands.alerts import (
 from peercron.core.commands.audit import RecordChange
 from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
+from peercron.core.commands.declaration import COMMANDS, Command
 from peercron.core.commands.external_triggers import CallHook, EmitEvent, StagePayload
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.jobs import (
@@ -71,8 +92,10 @@ from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapsho
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.model.idempotency import Once
 from peercron.core.quick_init import quick_init
+from peercron.core.stored_format import since
 
 __all__ = [
+    "COMMANDS",
     "AbandonRestore",
     "AckItems",
     "AcquireLock",
@@ -151,82 +174,6 @@ __all__ = [
     "Uninvite",
 ]
 
-Command = (
-    OpenSession
-    | ExpireSession
-    | Invite
-    | Uninvite
-    | DrainMember
-    | PutJob
-    | ApplyJobs
-    | DeleteJob
-    | PauseJob
-    | ResumeJob
-    | RunJob
-    | CancelRun
-    | Fire
-    | PlaceRun
-    | AttemptStarted
-    | AttemptFinished
-    | PutKey
-    | DeleteKey
-    | BeginRestore
-    | StageSnapshot
-    | EndRuns
-    | AdoptSnapshot
-    | AbandonRestore
-    | SetPool
-    | SetCalendar
-    | DeleteCalendar
-    | PauseCluster
-    | ResumeCluster
-    | Backfill
-    | DeletePool
-    | OpenClient
-    | CloseClient
-    | ExpireLease
-    | RecordSlices
-    | ArrangeSlices
-    | IncrKey
-    | ReportHealth
-    | PutQueue
-    | DeleteQueue
-    | PutItem
-    | ReceiveItems
-    | AckItems
-    | NackItems
-    | ExtendDelivery
-    | PurgeQueue
-    | ReplayItems
-    | TakeItem
-    | FailBack
-    | AcquireLock
-    | GrantLock
-    | ReleaseLock
-    | ForsakeLock
-    | Checkpoint
-    | CallHook
-    | EmitEvent
-    | AttemptReady
-    | Contend
-    | CreateToken
-    | RevokeToken
-    | StagePayload
-    | StageJobs
-    | AdoptJobs
-    | RecordChange
-    | RetryFlow
-    | CancelFlow
-    | DeleteChannel
-    | RecordDelivery
-    | BeginMessage
-    | ReportProblems
-    | SilenceAlerts
-    | RecordPing
-    | RouteAlerts
-    | SetChannel
-)
-
 
 @quick_init
 @dataclass(frozen=True, slots=True)
@@ -243,6 +190,6 @@ class Proposal:
     command: Command
     #: Identifies a client's request, so that a repeated request is recognized even if it comes through another member.
     #: None: the request has no idempotency key.
-    once: Once | None = None
+    once: Once | None = since(2, default=None)
     #: The client that sent the request, such as "root" or "token alice". Empty: unknown, or the node itself.
-    by: str = ""
+    by: str = since(3, default="")

@@ -2,13 +2,24 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from peercron.core.commands.declaration import KEY, NAME, Bound, Command, command
+from peercron.core.limits import CHANNEL_TARGET_LENGTH_MAX, CHANNELS_MAX, NAME_LENGTH_MAX, REASON_LENGTH_MAX
 from peercron.core.model.alerts import ChannelKind, ProblemReport
 
 
-@dataclass(frozen=True, slots=True)
-class SetChannel:
+@command(
+    "set_channel",
+    since=3,
+    bounds={
+        "name": NAME,
+        "target": Bound(CHANNEL_TARGET_LENGTH_MAX),
+        "file": Bound(CHANNEL_TARGET_LENGTH_MAX),
+        "digest": NAME,
+        "quiet": NAME,
+        "timezone": NAME,
+    },
+)
+class SetChannel(Command):
     """Create or change a channel; see `model.alerts.Channel`."""
 
     name: str
@@ -20,22 +31,22 @@ class SetChannel:
     timezone: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class DeleteChannel:
+@command("delete_channel", since=3)
+class DeleteChannel(Command):
     """Delete a channel. Refused (conflict) if a job uses it, or if `RouteAlerts` routes alerts to it."""
 
     name: str
 
 
-@dataclass(frozen=True, slots=True)
-class RouteAlerts:
+@command("route_alerts", since=3, bounds={"channels": Bound(CHANNELS_MAX * NAME_LENGTH_MAX)})
+class RouteAlerts(Command):
     """Choose the channels that get notices about nodes, queues and the cluster. Each job names its own channels."""
 
     channels: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class BeginMessage:
+@command("begin_message", since=3)
+class BeginMessage(Command):
     """Mark the next message to a channel as being sent. Does nothing while an earlier message is being sent."""
 
     name: str
@@ -43,8 +54,8 @@ class BeginMessage:
     through: int
 
 
-@dataclass(frozen=True, slots=True)
-class RecordDelivery:
+@command("record_delivery", since=3)
+class RecordDelivery(Command):
     """Record whether a message was sent to a channel."""
 
     name: str
@@ -56,15 +67,15 @@ class RecordDelivery:
     digest_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class ReportProblems:
+@command("problems", since=3)
+class ReportProblems(Command):
     """Report problems that are new, problems that are over, and open problems for which another notice is due."""
 
     reports: tuple[ProblemReport, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class SilenceAlerts:
+@command("silence", since=3, bounds={"pattern": KEY, "why": Bound(REASON_LENGTH_MAX)})
+class SilenceAlerts(Command):
     """For some time, send no notices about jobs, nodes and queues whose names match a pattern."""
 
     pattern: str
@@ -73,8 +84,8 @@ class SilenceAlerts:
     why: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class RecordPing:
+@command("record_ping", since=3)
+class RecordPing(Command):
     """Record that the leader has sent an HTTP request to the job's `ping` URL after this run."""
 
     job_uid: str

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from peercron.core.commands.declaration import Command, command
 
 
-@dataclass(frozen=True, slots=True)
-class PauseCluster:
+@command("pause_all", since=2)
+class PauseCluster(Command):
     """Pause the schedules of all jobs. Their slots are skipped, and the ledger names the pause as the reason."""
 
 
-@dataclass(frozen=True, slots=True)
-class ResumeCluster:
+@command("resume_all", since=2)
+class ResumeCluster(Command):
     """Resume the schedules. Jobs that were paused individually stay paused."""

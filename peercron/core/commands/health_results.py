@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from peercron.core.commands.declaration import Command, command
 from peercron.core.model.health_results import HealthReport
 
 
-@dataclass(frozen=True, slots=True)
-class ReportHealth:
+@command("health", since=2)
+class ReportHealth(Command):
     """Report changed results of health checks. Refused (stale_session) if the session of the member is not open."""
 
     observer: str  # the `MemberInfo.id` of the member that has run the checks

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from peercron.core.commands.declaration import Bound, Command, command
+from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.jobs import Definition
+from peercron.core.stored_format import since
 
 
-@dataclass(frozen=True, slots=True)
-class PutJob:
+@command("put_job", since=1)
+class PutJob(Command):
     """Create or replace a job. If the definition is equal to the present one, the job's revision stays the same."""
 
     definition: Definition
@@ -20,8 +21,8 @@ class PutJob:
     paused: bool | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class ApplyJobs:
+@command("apply_jobs", since=1)
+class ApplyJobs(Command):
     """Create or replace all of these jobs, or none."""
 
     definitions: tuple[Definition, ...]
@@ -34,8 +35,8 @@ class ApplyJobs:
     paused: tuple[tuple[str, bool], ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class StageJobs:
+@command("stage_jobs", since=3, is_data=True)
+class StageJobs(Command):
     """Upload one part of a job file that is too large for ApplyJobs.
 
     If a part with the same number was uploaded before, the new part replaces it.
@@ -45,8 +46,8 @@ class StageJobs:
     part: JobsPart
 
 
-@dataclass(frozen=True, slots=True)
-class AdoptJobs:
+@command("adopt_jobs", since=3)
+class AdoptJobs(Command):
     """Apply an uploaded job file, as ApplyJobs does. Refused (conflict) if a part is missing."""
 
     file_id: str
@@ -55,8 +56,8 @@ class AdoptJobs:
     prune_owner: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class DeleteJob:
+@command("delete_job", since=1)
+class DeleteJob(Command):
     """Delete a job and cancel its live runs."""
 
     key: str
@@ -64,38 +65,38 @@ class DeleteJob:
     if_revision: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class PauseJob:
+@command("pause", since=1, bounds={"why": Bound(REASON_LENGTH_MAX), "by": Bound(REASON_LENGTH_MAX)})
+class PauseJob(Command):
     """Pause the schedule of a job. Its slots are skipped, and the ledger names the pause as the reason."""
 
     key: str
     #: Duration of the pause. 0: the pause lasts until a user resumes the job.
-    for_ms: int = 0
+    for_ms: int = since(3, default=0)
     #: Why the job is paused, as free text.
-    why: str = ""
+    why: str = since(3, default="")
     #: Name of the caller that paused the job.
-    by: str = ""
+    by: str = since(3, default="")
 
 
-@dataclass(frozen=True, slots=True)
-class ResumeJob:
+@command("resume", since=1)
+class ResumeJob(Command):
     """Resume the schedule of a job. Slots that became due during the pause do not run."""
 
     key: str
     #: Resume the job only if its `pause_end_ms` has this value. The leader sets this field when it ends a timed pause.
     #: 0: resume the job unconditionally.
-    pause_end_ms: int = 0
+    pause_end_ms: int = since(3, default=0)
 
 
-@dataclass(frozen=True, slots=True)
-class FailBack:
+@command("fail_back", since=2)
+class FailBack(Command):
     """Send the next run of a standby job to the first healthy node of the job, without waiting for `failback_after`."""
 
     key: str
 
 
-@dataclass(frozen=True, slots=True)
-class Fire:
+@command("fire", since=1)
+class Fire(Command):
     """Create runs for the due slots of a job, or record why they get none. Then move the job's cursor past the slots.
 
     The planner proposes this. Refused (stale_plan) if the job's revision or cursor has changed since the plan was made.
@@ -124,4 +125,4 @@ class Fire:
     #: they are recorded as skipped, not as missed. 0: there was always a leader.
     leaderless_through_ms: int = 0
     #: The slots that calendars of the job exclude, each with the reason.
-    left_out: tuple[tuple[int, str], ...] = ()
+    left_out: tuple[tuple[int, str], ...] = since(2, default=())

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from peercron.core.commands.declaration import NAME, Command, command
 
 
-@dataclass(frozen=True, slots=True)
-class OpenClient:
+@command("open_client", since=2, is_data=True, bounds={"label": NAME})
+class OpenClient(Command):
     """Open a client session. The result is the id of the session.
 
     When the session ends, the client loses its locks and its deliveries of queue items.
@@ -17,15 +17,15 @@ class OpenClient:
     ttl_ms: int
 
 
-@dataclass(frozen=True, slots=True)
-class CloseClient:
+@command("close_client", since=2, is_data=True)
+class CloseClient(Command):
     """Close a client session, and release everything that it holds."""
 
     client: int
 
 
-@dataclass(frozen=True, slots=True)
-class ExpireLease:
+@command("expire_lease", since=2)
+class ExpireLease(Command):
     """End a lease that was not renewed in time. The leader proposes this.
 
     This also ends the client session, lock grant, delivery or key to which the lease belongs.

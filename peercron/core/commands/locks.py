@@ -5,13 +5,20 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from peercron.core.command_result import Done
+from peercron.core.commands.declaration import NAME, PLACE, Bound, Command, command
+from peercron.core.limits import OWNER_LENGTH_MAX
 from peercron.core.model.locks import Claim, LockKind
 from peercron.core.quick_init import quick_init
 
 
 @quick_init
-@dataclass(frozen=True, slots=True)
-class AcquireLock:
+@command(
+    "acquire_lock",
+    since=2,
+    is_data=True,
+    bounds={**PLACE, "claim.owner": Bound(OWNER_LENGTH_MAX), "claim.request": NAME},
+)
+class AcquireLock(Command):
     """Acquire a lock, or wait in its queue. Use `lock_result` to decode the result.
 
     A client may repeat the command with the same `claim.request`. The client then gets the existing grant, or keeps its
@@ -63,8 +70,8 @@ def lock_result(done: Done) -> Granted | Waiting:
     return Waiting(int(done.value or 0), done.index)
 
 
-@dataclass(frozen=True, slots=True)
-class GrantLock:
+@command("grant_lock", since=2)
+class GrantLock(Command):
     """Grant a lock to its first waiter, if the lock has room for another owner. The planner proposes this command.
 
     When a holder loses the lock, its grant still blocks the lock during the lock delay. This command first removes such
@@ -78,8 +85,8 @@ class GrantLock:
 
 
 @quick_init
-@dataclass(frozen=True, slots=True)
-class ReleaseLock:
+@command("release_lock", since=2, is_data=True)
+class ReleaseLock(Command):
     """Release a lock. Refused (stale_token) if the lock is not held under this token."""
 
     namespace: str
@@ -87,8 +94,8 @@ class ReleaseLock:
     token: int
 
 
-@dataclass(frozen=True, slots=True)
-class ForsakeLock:
+@command("forsake_lock", since=2, is_data=True)
+class ForsakeLock(Command):
     """Remove a waiter from the queue of a lock. The result is normally 0.
 
     If the waiter was granted the lock meanwhile and `release` is False, the waiter keeps the lock. The result is then

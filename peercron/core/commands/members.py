@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from peercron.core.commands.declaration import NAME, Bound, Command, command
+from peercron.core.limits import ADDRESS_LENGTH_MAX
 from peercron.core.model.members import MemberInfo, Role
 
 
-@dataclass(frozen=True, slots=True)
-class OpenSession:
+@command("open", since=1)
+class OpenSession(Command):
     """Open a new session of a node. Everything that the node held in earlier sessions is released."""
 
     info: MemberInfo
@@ -16,8 +16,8 @@ class OpenSession:
     session: int
 
 
-@dataclass(frozen=True, slots=True)
-class ExpireSession:
+@command("expire", since=1)
+class ExpireSession(Command):
     """End a session, because the member has not renewed it in time, or because the member stops.
 
     The member's live attempts are lost. Their runs are retried if the policies of the jobs allow this.
@@ -27,8 +27,8 @@ class ExpireSession:
     session: int
 
 
-@dataclass(frozen=True, slots=True)
-class Invite:
+@command("invite", since=1, bounds={"address": Bound(ADDRESS_LENGTH_MAX), "name": NAME})
+class Invite(Command):
     """Let the node at this address join. A second invitation for the same address replaces the first."""
 
     address: str
@@ -37,15 +37,15 @@ class Invite:
     name: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Uninvite:
+@command("uninvite", since=1)
+class Uninvite(Command):
     """Withdraw an invitation."""
 
     address: str
 
 
-@dataclass(frozen=True, slots=True)
-class DrainMember:
+@command("drain", since=1)
+class DrainMember(Command):
     """Give a member no new work. Its running attempts continue."""
 
     member: str  # the `Seat.id` of the member

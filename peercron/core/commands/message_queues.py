@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from peercron.core.commands.declaration import KEY, NAME, PLACE, Bound, Command, command
+from peercron.core.limits import ITEM_BYTES_MAX, OWNER_LENGTH_MAX
 
 
-@dataclass(frozen=True, slots=True)
-class PutQueue:
+@command("put_queue", since=2, bounds={**PLACE, "dead_letters": NAME})
+class PutQueue(Command):
     """Create a queue or replace its settings; see `model.message_queues.Queue`. The result is the queue's revision."""
 
     namespace: str
@@ -19,16 +20,21 @@ class PutQueue:
     if_revision: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class DeleteQueue:
+@command("delete_queue", since=2)
+class DeleteQueue(Command):
     """Delete a queue. Refused (conflict) while the queue has items."""
 
     namespace: str
     name: str
 
 
-@dataclass(frozen=True, slots=True)
-class PutItem:
+@command(
+    "put_item",
+    since=2,
+    is_data=True,
+    bounds={**PLACE, "payload": Bound(ITEM_BYTES_MAX, "bytes"), "key": KEY, "group": KEY},
+)
+class PutItem(Command):
     """Put an item into a queue, and create the queue if necessary. The result is the item's id.
 
     `key` prevents duplicates. If the queue has, or recently had, an item with the same `key`, nothing is added, and the
@@ -46,8 +52,8 @@ class PutItem:
     delay_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class ReceiveItems:
+@command("receive", since=2, is_data=True, bounds={**PLACE, "owner": Bound(OWNER_LENGTH_MAX)})
+class ReceiveItems(Command):
     """Receive up to `most` items. The result is the token of the delivery, or None if no item is ready."""
 
     namespace: str
@@ -61,8 +67,8 @@ class ReceiveItems:
     client: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class AckItems:
+@command("ack", since=2, is_data=True)
+class AckItems(Command):
     """Remove processed items of a delivery from the queue.
 
     The result is the number of items that the delivery still has.
@@ -73,8 +79,8 @@ class AckItems:
     items: tuple[int, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class NackItems:
+@command("nack", since=2, is_data=True)
+class NackItems(Command):
     """Return items of a delivery to the queue. Items that have reached `max_attempts` become dead letters instead.
 
     The result is the number of items that the delivery still has.
@@ -89,16 +95,16 @@ class NackItems:
     unseen: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class ExtendDelivery:
+@command("extend", since=2, is_data=True)
+class ExtendDelivery(Command):
     """Change the visibility timeout of a delivery, and restart the timeout."""
 
     token: int
     visibility_ms: int
 
 
-@dataclass(frozen=True, slots=True)
-class TakeItem:
+@command("take_item", since=2)
+class TakeItem(Command):
     """Start a run for the next item of a job's queue.
 
     In mode queue, each run has its own item in the queue. If a run of this job waits for the next item, that run
@@ -110,16 +116,16 @@ class TakeItem:
     job_uid: str
 
 
-@dataclass(frozen=True, slots=True)
-class PurgeQueue:
+@command("purge", since=2)
+class PurgeQueue(Command):
     """Delete all items of a queue, including those in flight. The result is the number of deleted items."""
 
     namespace: str
     name: str
 
 
-@dataclass(frozen=True, slots=True)
-class ReplayItems:
+@command("replay", since=2)
+class ReplayItems(Command):
     """Move dead letters back to their original queue, oldest first. The result is the number of moved items."""
 
     #: Namespace and name of the queue to which the items return.

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from peercron.core.commands.declaration import NAME, Command, command
 
 
-@dataclass(frozen=True, slots=True)
-class SetPool:
+@command("set_pool", since=2, bounds={"name": NAME})
+class SetPool(Command):
     """Create or resize a pool. At most `size` attempts of its jobs run at the same time.
 
     Shrinking a pool does not stop attempts that are already running.
@@ -16,8 +16,8 @@ class SetPool:
     size: int
 
 
-@dataclass(frozen=True, slots=True)
-class DeletePool:
+@command("delete_pool", since=2)
+class DeletePool(Command):
     """Delete a pool. Refused (conflict) while a job uses it."""
 
     name: str

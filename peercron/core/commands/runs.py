@@ -2,33 +2,35 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
+from peercron.core.commands.declaration import PARAMS, Bound, Command, command
+from peercron.core.limits import CHECKPOINT_BYTES_MAX
 from peercron.core.model.runs import AttemptState
+from peercron.core.stored_format import since
 
 #: Value of `AttemptFinished.started_ms` if the node knows for certain that it never started the attempt.
 NEVER_STARTED: Final = -1
 
 
-@dataclass(frozen=True, slots=True)
-class RunJob:
+@command("run", since=1, bounds=PARAMS)
+class RunJob(Command):
     """Run a job now. The job's overlap policy applies, just as it does to a scheduled run."""
 
     key: str
     #: Parameters, each as (name, value).
-    params: tuple[tuple[str, str], ...] = ()
+    params: tuple[tuple[str, str], ...] = since(2, default=())
     #: Id of an ended run to repeat. For a slot that got no run, use the run id from its ledger entry.
     #: The new run gets the same slot. If `params` is empty, it also gets the old parameters, if the run is still kept.
     #: Empty: repeat nothing.
-    again: str = ""
+    again: str = since(2, default="")
     #: True: this run does not trigger the downstream jobs. False: it triggers them as usual, so repeating a step of a
     #: flow also repeats the later steps.
-    alone: bool = False
+    alone: bool = since(3, default=False)
 
 
-@dataclass(frozen=True, slots=True)
-class Backfill:
+@command("backfill", since=2)
+class Backfill(Command):
     """Create runs for past slots of a job."""
 
     key: str
@@ -38,11 +40,11 @@ class Backfill:
     #: True: also run slots that have already succeeded.
     force: bool = False
     #: If each new run begins a flow: how many of these flows may run at the same time. Otherwise ignored.
-    at_once: int = 1
+    at_once: int = since(3, default=1)
 
 
-@dataclass(frozen=True, slots=True)
-class RetryFlow:
+@command("retry_flow", since=3)
+class RetryFlow(Command):
     """Repeat steps of a flow, and all steps after them."""
 
     flow_id: str
@@ -50,20 +52,20 @@ class RetryFlow:
     start: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class CancelFlow:
+@command("cancel_flow", since=3)
+class CancelFlow(Command):
     """Cancel the live runs of a flow. No further step of the flow starts."""
 
     flow_id: str
 
 
-@dataclass(frozen=True, slots=True)
-class CancelRun:
+@command("cancel", since=1)
+class CancelRun(Command):
     run_id: str
 
 
-@dataclass(frozen=True, slots=True)
-class PlaceRun:
+@command("place", since=1)
+class PlaceRun(Command):
     """Start a waiting run if it can start now. Otherwise update the reason why it waits. The planner proposes this.
 
     If the run's shards wait at a barrier that has timed out, this command ends their wait.
@@ -72,8 +74,8 @@ class PlaceRun:
     run_id: str
 
 
-@dataclass(frozen=True, slots=True)
-class AttemptStarted:
+@command("started", since=1)
+class AttemptStarted(Command):
     """Report that the process of an attempt has started."""
 
     run_id: str
@@ -81,16 +83,16 @@ class AttemptStarted:
     started_ms: int
 
 
-@dataclass(frozen=True, slots=True)
-class AttemptReady:
+@command("ready", since=2)
+class AttemptReady(Command):
     """Report that an attempt is ready to start. Its prepared process now waits at the barrier for the other shards."""
 
     run_id: str
     token: int
 
 
-@dataclass(frozen=True, slots=True)
-class Contend:
+@command("contend", since=2)
+class Contend(Command):
     """Add a member to the contenders for a run (mode contend). Contenders take turns in log order."""
 
     run_id: str
@@ -98,8 +100,8 @@ class Contend:
     session: int
 
 
-@dataclass(frozen=True, slots=True)
-class AttemptFinished:
+@command("finished", since=1)
+class AttemptFinished(Command):
     """Report the outcome of an attempt.
 
     If the attempt was already recorded as lost, the command is refused. The late result is still kept in
@@ -115,16 +117,16 @@ class AttemptFinished:
     output_tail: str = ""
     #: When the attempt started. 0: `AttemptStarted` has already reported the start, or the time is unknown.
     #: NEVER_STARTED: the node knows that it never started the process; this overrides an earlier report of a start.
-    started_ms: int = 0
+    started_ms: int = since(3, default=0)
     #: The result that the attempt left for later steps of the flow: a JSON object. Empty: none.
-    result: str = ""
+    result: str = since(3, default="")
     #: The resources that the attempt has used; see `Attempt`.
-    cpu_ms: int = 0
-    peak_bytes: int = 0
+    cpu_ms: int = since(3, default=0)
+    peak_bytes: int = since(3, default=0)
 
 
-@dataclass(frozen=True, slots=True)
-class Checkpoint:
+@command("checkpoint", since=2, is_data=True, bounds={"data": Bound(CHECKPOINT_BYTES_MAX, "bytes")})
+class Checkpoint(Command):
     """Save the progress of a run, so that the next attempt can continue from there."""
 
     run_id: str

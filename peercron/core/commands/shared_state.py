@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from peercron.core.commands.declaration import KEY, NAME, Bound, Command, command
+from peercron.core.limits import VALUE_BYTES_MAX
 from peercron.core.quick_init import quick_init
+from peercron.core.stored_format import since
 
 
 @quick_init
-@dataclass(frozen=True, slots=True)
-class PutKey:
+@command("put", since=1, is_data=True, bounds={"namespace": NAME, "key": KEY, "value": Bound(VALUE_BYTES_MAX, "bytes")})
+class PutKey(Command):
     """Write a key."""
 
     namespace: str
@@ -19,11 +20,11 @@ class PutKey:
     #: None: do not check.
     if_revision: int | None = None
     #: The key expires after this time, unless another PutKey comes first. 0: the key does not expire.
-    ttl_ms: int = 0
+    ttl_ms: int = since(2, default=0)
 
 
-@dataclass(frozen=True, slots=True)
-class IncrKey:
+@command("incr", since=2, is_data=True, bounds={"namespace": NAME, "key": KEY})
+class IncrKey(Command):
     """Add `by` to the integer in a key. A missing key counts as 0. The result is the sum."""
 
     namespace: str
@@ -33,8 +34,8 @@ class IncrKey:
     ttl_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class DeleteKey:
+@command("delete", since=1, is_data=True)
+class DeleteKey(Command):
     """Delete a key."""
 
     namespace: str

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from peercron.core.commands.declaration import Command, command
 from peercron.core.model.slice_mode import SliceEntry
 
 
-@dataclass(frozen=True, slots=True)
-class RecordSlices:
+@command("slices", since=2)
+class RecordSlices(Command):
     """Record the outcomes of slots that a node owns. A repeated report changes nothing.
 
     Each member reports its own slots. The leader reports the slots of nodes that have left the cluster or have not
@@ -24,8 +23,8 @@ class RecordSlices:
     through_ms: int
 
 
-@dataclass(frozen=True, slots=True)
-class ArrangeSlices:
+@command("arrange", since=2)
+class ArrangeSlices(Command):
     """Reassign the slices of jobs to nodes after the cluster's membership has changed."""
 
     #: The command is refused (stale_plan) if this differs from `ClusterState.roster_revision`.

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from peercron.core.commands.declaration import Command, command
 
 
-@dataclass(frozen=True, slots=True)
-class BeginRestore:
+@command("begin_restore", since=1)
+class BeginRestore(Command):
     """Begin to restore a snapshot, or continue the restore that has the same id, parts and size.
 
     If a different restore is under way, that restore is abandoned.
@@ -23,8 +23,8 @@ class BeginRestore:
     level: int = 1
 
 
-@dataclass(frozen=True, slots=True)
-class StageSnapshot:
+@command("stage", since=1)
+class StageSnapshot(Command):
     """Upload one part of the snapshot. The parts may come in any order, and more than once."""
 
     restore_id: str
@@ -33,15 +33,15 @@ class StageSnapshot:
     data: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class EndRuns:
+@command("end_runs", since=1)
+class EndRuns(Command):
     """Cancel all runs before a forced restore. No run starts until the restore is over."""
 
     restore_id: str
 
 
-@dataclass(frozen=True, slots=True)
-class AdoptSnapshot:
+@command("adopt", since=1)
+class AdoptSnapshot(Command):
     """Replace the cluster's data with the uploaded snapshot. Refused while a part is missing or an attempt is live."""
 
     restore_id: str
@@ -51,8 +51,8 @@ class AdoptSnapshot:
     force: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class AbandonRestore:
+@command("abandon", since=1)
+class AbandonRestore(Command):
     """Abandon a restore. The cluster keeps its data, but runs that were cancelled for the restore stay cancelled."""
 
     restore_id: str

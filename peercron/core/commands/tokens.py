@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from peercron.core.commands.declaration import NAME, Bound, Command, command
+from peercron.core.model.tokens import DIGEST_BYTES, Scope
 
-from peercron.core.model.tokens import Scope
 
-
-@dataclass(frozen=True, slots=True)
-class CreateToken:
+@command("create_token", since=2, bounds={"name": NAME, "digest": Bound(DIGEST_BYTES, "bytes")})
+class CreateToken(Command):
     """Create an access token. Once a token exists, clients need one to access the nodes.
 
     Refused (conflict) if a valid token has the same name, or if any token has the same digest. Refused (invalid) if
@@ -23,8 +22,8 @@ class CreateToken:
     ttl_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class RevokeToken:
+@command("revoke_token", since=2)
+class RevokeToken(Command):
     """Revoke an access token.
 
     Revoking an admin token is refused (conflict) if it would leave a cluster that has tokens, but no valid admin token.

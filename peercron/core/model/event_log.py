@@ -97,7 +97,7 @@ class AuditLog:
     """The audit log: who changed what.
 
     The log has two lists, so that frequent changes do not evict rare ones. One list has the frequent data changes, such
-    as key writes (see `apply.audit.DATA_CHANGES`). The other has the rest, such as changes of jobs or members.
+    as key writes (see `Command.is_data`). The other has the rest, such as changes of jobs or members.
     """
 
     def __init__(self, index: int) -> None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from peercron.core.stored_format import since, tagged
+
 CHECK_INTERVAL_MS: Final = 5_000
 CHECK_TIMEOUT_MS: Final = 2_000
 CHECK_RISE: Final = 2
@@ -13,6 +15,7 @@ CHECK_FALL: Final = 3
 TRIGGER_CHECK: Final = "on:"
 
 
+@tagged("probe_process", since=1)
 @dataclass(frozen=True, slots=True)
 class ProcessProbe:
     """Passes if a process is alive."""
@@ -23,6 +26,7 @@ class ProcessProbe:
     name: str = ""
 
 
+@tagged("probe_command", since=1)
 @dataclass(frozen=True, slots=True)
 class CommandProbe:
     """Passes if the command exits with 0."""
@@ -30,6 +34,7 @@ class CommandProbe:
     argv: tuple[str, ...]
 
 
+@tagged("probe_url", since=1)
 @dataclass(frozen=True, slots=True)
 class UrlProbe:
     """Passes if an HTTP GET returns an expected status. Redirects are not followed."""
@@ -38,9 +43,10 @@ class UrlProbe:
     #: Empty: any 2xx.
     expect_status: tuple[int, ...] = ()
     #: Path of a file with further certificate authorities that the node trusts for this URL. Empty: none.
-    ca: str = ""
+    ca: str = since(3, default="")
 
 
+@tagged("probe_endpoint", since=1)
 @dataclass(frozen=True, slots=True)
 class EndpointProbe:
     """Passes if a TCP connection succeeds. Without a `host`, all members connect to the node that is checked."""
@@ -49,6 +55,7 @@ class EndpointProbe:
     port: int
 
 
+@tagged("probe_file", since=1)
 @dataclass(frozen=True, slots=True)
 class FileProbe:
     """Passes if a file or folder exists at this path. A job can use this probe as its trigger, but not as a check."""

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from peercron.core.command_result import Verdict
 from peercron.core.quick_init import quick_init
+from peercron.core.stored_format import since
 
 
 @quick_init
@@ -19,7 +20,7 @@ class Once:
     key: str
     request: bytes
     #: The newest state index that the client had seen before it first sent the request. 0: not given.
-    since: int = 0
+    since: int = since(2, default=0)
 
 
 @quick_init

@@ -32,6 +32,7 @@ from peercron.core.model.policies import (
 )
 from peercron.core.model.task_kinds import Task
 from peercron.core.model.triggers import ProbeTrigger, Trigger
+from peercron.core.stored_format import since
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,65 +54,65 @@ class Definition:
     timeout_ms: int = 0
     kill_grace_ms: int = 10_000
     on_disconnect: OnDisconnect = OnDisconnect.KILL
-    retry: Retry = NO_RETRY
+    retry: Retry = since(2, default=NO_RETRY)
     #: Length of a slice in mode slice, 0 in other modes.
-    slice_ms: int = 0
-    on_absent: OnAbsent = OnAbsent.SKIP
+    slice_ms: int = since(2, default=0)
+    on_absent: OnAbsent = since(2, default=OnAbsent.SKIP)
     #: Each slot starts after a pseudo-random delay of at most this time. All members compute the same delay for a slot.
-    jitter_ms: int = 0
+    jitter_ms: int = since(2, default=0)
     #: Checks that a node must pass to get the job.
-    checks: tuple[Check, ...] = ()
+    checks: tuple[Check, ...] = since(2, default=())
     #: Mode standby: whether the job returns to a preferred node, and how long that node must have been healthy.
-    failback: Failback = Failback.AUTO
-    failback_after_ms: int = 60_000
+    failback: Failback = since(2, default=Failback.AUTO)
+    failback_after_ms: int = since(2, default=60_000)
     #: Keys of the upstream jobs. A job with upstream jobs has no schedule. It runs after them, if their outcomes meet
     #: the condition in `require`.
-    after: tuple[str, ...] = ()
-    require: Require = Require.ALL_SUCCEEDED
-    concurrency: Concurrency = UNLIMITED
+    after: tuple[str, ...] = since(2, default=())
+    require: Require = since(2, default=Require.ALL_SUCCEEDED)
+    concurrency: Concurrency = since(2, default=UNLIMITED)
     #: Name of the job's pool. Empty: none.
-    pool: str = ""
+    pool: str = since(2, default="")
     #: "namespace/name" of the lock that each attempt of the job holds. Empty: none.
-    lock: str = ""
+    lock: str = since(2, default="")
     #: Key of the queue whose items the job processes. Empty: none. Each node processes at most `concurrency.per_node`
     #: items at a time. In mode queue, the slots of the job become items of this queue too.
-    queue: str = ""
+    queue: str = since(2, default="")
     #: Expression that selects the nodes that may run the job; see `expressions.node_filter`. Empty: all nodes.
-    where: str = ""
+    where: str = since(2, default="")
     #: Mode contend: what the other nodes do after one node has succeeded.
-    losers: Losers = Losers.WAIT
+    losers: Losers = since(2, default=Losers.WAIT)
     #: Mode parallel: how many nodes run the job. 0: all.
-    count: int = 0
+    count: int = since(2, default=0)
     #: Mode parallel: names of the nodes that run the job one after another. Empty: the nodes run it concurrently.
-    order: tuple[str, ...] = ()
+    order: tuple[str, ...] = since(2, default=())
     #: Mode parallel: whether all nodes start the job at the same moment.
-    sync: bool = False
+    sync: bool = since(2, default=False)
     #: Mode parallel: how many nodes must succeed.
-    quorum: Quorum = Quorum.ALL
+    quorum: Quorum = since(2, default=Quorum.ALL)
 
     #: Names of calendars. Slots run only on days that are in one of these calendars. Empty: slots run on all days.
-    include: tuple[str, ...] = ()
+    include: tuple[str, ...] = since(2, default=())
     #: Names of calendars. Slots never run on days that are in one of these calendars.
-    exclude: tuple[str, ...] = ()
+    exclude: tuple[str, ...] = since(2, default=())
     #: Maximum number of processes of an attempt at a time. 0: `execution.constants.PROCESSES_MAX`.
-    processes_max: int = 0
+    processes_max: int = since(2, default=0)
     #: Default parameters of each run.
-    params: tuple[tuple[str, str], ...] = ()
-    description: str = ""
+    params: tuple[tuple[str, str], ...] = since(2, default=())
+    description: str = since(3, default="")
     #: Lists of jobs can be filtered by tag.
-    tags: tuple[str, ...] = ()
+    tags: tuple[str, ...] = since(3, default=())
     #: The policy for flows that begin with this job.
-    flow: FlowPolicy = SIDE_BY_SIDE
-    notify: Notify = NOBODY
+    flow: FlowPolicy = since(3, default=SIDE_BY_SIDE)
+    notify: Notify = since(3, default=NOBODY)
     #: Mail addresses, separated by commas, to which the nodes send the output of runs. Empty: no mail is sent.
-    mailto: str = ""
+    mailto: str = since(3, default="")
     #: Address of the sender in these mails. Empty: the node chooses the address.
-    mailfrom: str = ""
-    expect: Expect = NO_EXPECTATIONS
+    mailfrom: str = since(3, default="")
+    expect: Expect = since(3, default=NO_EXPECTATIONS)
     #: URL that the leader requests after successful runs. An outside service can raise an alarm when the requests stop.
     #: Empty: none.
-    ping: str = ""
-    keep: Keep = KEEP_AS_NODE
+    ping: str = since(3, default="")
+    keep: Keep = since(3, default=KEEP_AS_NODE)
 
     @property
     def key(self) -> str:
@@ -140,10 +141,10 @@ class Job:
     updated_ms: int
     paused: bool = False
     #: When the pause ends by itself. 0: never, or the job is not paused.
-    pause_end_ms: int = 0
+    pause_end_ms: int = since(3, default=0)
     #: The note of the person who paused the job.
-    pause_note: str = ""
-    paused_by: str = ""
+    pause_note: str = since(3, default="")
+    paused_by: str = since(3, default="")
 
     @property
     def key(self) -> str:

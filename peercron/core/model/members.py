@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from peercron.core.limits import NODE_RUNS_MAX
+from peercron.core.stored_format import since
 
 
 class Role(StrEnum):
@@ -93,7 +94,7 @@ class MemberInfo:
     #: and the votes stored there are lost.
     incarnation: str = ""
     #: Maximum number of attempts that the cluster lets the node run at the same time.
-    runs_max: int = NODE_RUNS_MAX
+    runs_max: int = since(3, default=NODE_RUNS_MAX)
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,10 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from peercron.core.stored_format import values_since
 
+
+@values_since(slice=2, standby=2, turns=2, parallel=2, contend=2, queue=2)
 class Mode(StrEnum):
     """How the nodes share a job."""
 
@@ -106,6 +109,7 @@ class OnDisconnect(StrEnum):
     KEEP = "keep"
 
 
+@values_since(any_failed=3)
 class Require(StrEnum):
     """Which outcomes the upstream jobs must have for a job to run; see `model.dependencies`."""
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from peercron.core.model.jobs import Definition
+from peercron.core.stored_format import since, values_since
 
 
 class RunState(StrEnum):
@@ -27,6 +28,7 @@ LIVE_RUN_STATES = frozenset({RunState.QUEUED, RunState.RUNNING})
 NO_RUN_STATES = frozenset({RunState.SKIPPED, RunState.MISSED})
 
 
+@values_since(ready=2, refused=2)
 class AttemptState(StrEnum):
     ASSIGNED = "assigned"  # The attempt is assigned to a node, which has not reported the start yet.
     READY = "ready"  # The attempt's process waits at the barrier of a parallel run.
@@ -62,12 +64,12 @@ class Attempt:
     #: A result that the node reported after the attempt had been recorded as lost. It is kept only for information.
     note: str = ""
     #: Why this node was chosen: a reason code.
-    why: str = ""
+    why: str = since(2, default="")
     #: The result that the attempt left for later steps of the flow: a JSON object. Empty: none.
-    result: str = ""
+    result: str = since(3, default="")
     #: Processor time of all processes of the attempt, and the peak memory of the largest process. 0: unknown.
-    cpu_ms: int = 0
-    peak_bytes: int = 0
+    cpu_ms: int = since(3, default=0)
+    peak_bytes: int = since(3, default=0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,39 +110,39 @@ class Run:
     #: or has ended.
     definition: Definition | None = None
     #: The parameters of the run, each as (name, value).
-    params: tuple[tuple[str, str], ...] = ()
+    params: tuple[tuple[str, str], ...] = since(2, default=())
     #: Earliest start of the next attempt. 0: at once. Ignored while the run is running.
-    not_before_ms: int = 0
+    not_before_ms: int = since(2, default=0)
     #: The last checkpoint of a Python job, as JSON, for the next attempt. Empty: there is none, or the run has ended.
-    checkpoint: bytes = b""
+    checkpoint: bytes = since(2, default=b"")
     #: Why the run was created, as a reason code. If an event started the run, the reason names the event. If the run
     #: repeats an earlier run or flow, the reason names that run or flow. Empty for all other runs.
-    cause: str = ""
+    cause: str = since(2, default="")
     #: If the run processes a queue item: token of the delivery that holds this item. 0: the run processes no item.
-    delivery: int = 0
+    delivery: int = since(2, default=0)
     #: For a shard: id of the parent run, and number of the shard from 0. See `placement.shard_actions`.
-    parent: str = ""
-    shard: int = 0
+    parent: str = since(2, default="")
+    shard: int = since(2, default=0)
     #: Id of the member to which the run is pinned. Empty: any member may run it. All shards are pinned. In mode single,
     #: a run is also pinned if it was started by a file trigger (`on.file`).
-    member: str = ""
+    member: str = since(2, default="")
     #: Number of the run's shards. 0: there are none. In a shard, this is the parent's number of shards at the time when
     #: the shard was created.
-    shards: int = 0
+    shards: int = since(2, default=0)
     #: The run's ended shards, in the order in which they ended.
-    ended: tuple[Shard, ...] = ()
+    ended: tuple[Shard, ...] = since(2, default=())
     #: When the barrier of the run's shards times out. 0: there is no barrier. -1: the barrier will never open.
-    barrier_by_ms: int = 0
+    barrier_by_ms: int = since(2, default=0)
     #: When the barrier opened. 0: it has not opened.
-    opened_ms: int = 0
+    opened_ms: int = since(2, default=0)
     #: Mode queue: "namespace/name" of the queue that holds the run's own item. The key of that item is the run's id.
     #: Empty: the run has no such item. See `queries.queue_item_runs`.
-    posted: str = ""
+    posted: str = since(2, default="")
     #: Size of the payload of the webhook call that started the run. 0: no payload.
-    payload_bytes: int = 0
+    payload_bytes: int = since(3, default=0)
     #: Id of the flow to which the run belongs. For a run outside any flow, this is empty or `model.flows.ALONE`. With
     #: ALONE, the end of the run starts no downstream job.
-    flow: str = ""
+    flow: str = since(3, default="")
 
     @property
     def tries(self) -> tuple[Attempt, ...]:

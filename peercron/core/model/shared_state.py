@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from peercron.core.quick_init import quick_init
+from peercron.core.stored_format import since
 
 
 @quick_init
@@ -31,7 +32,7 @@ class Key:
     #: Index of the command that created the key.
     created: int
     #: Id of the key's lease. The key is deleted when the lease ends. 0: the key has no lease.
-    lease: int = 0
+    lease: int = since(2, default=0)
 
 
 @dataclass(slots=True)

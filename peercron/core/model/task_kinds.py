@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+from peercron.core.stored_format import since, tagged
+
 
 class SecretSource(StrEnum):
     """Where the node finds the value of an environment variable."""
@@ -31,6 +33,7 @@ class Background(StrEnum):
     KEEP = "keep"
 
 
+@tagged("command", since=1)
 @dataclass(frozen=True, slots=True)
 class CommandTask:
     """A command: either `argv`, or the text `shell` for `/bin/sh -c`."""
@@ -41,10 +44,11 @@ class CommandTask:
     cwd: str = ""
     user: str = ""
     #: Memory that all processes of an attempt may use together, in bytes. 0: no limit.
-    memory_max_bytes: int = 0
-    background: Background = Background.KILL
+    memory_max_bytes: int = since(3, default=0)
+    background: Background = since(3, default=Background.KILL)
 
 
+@tagged("http", since=1)
 @dataclass(frozen=True, slots=True)
 class HttpTask:
     """An HTTP call. It succeeds if the response has an expected status and the expected content."""
@@ -56,13 +60,14 @@ class HttpTask:
     #: Empty: any 2xx.
     expect_status: tuple[int, ...] = ()
     #: Text that the response must contain.
-    expect_body: str = ""
+    expect_body: str = since(3, default="")
     #: JSON that the response must contain. Objects in the response may have further keys. Empty: any response will do.
-    expect_json: str = ""
+    expect_json: str = since(3, default="")
     #: Path of a file with further certificate authorities that the node trusts for this call. Empty: none.
-    ca: str = ""
+    ca: str = since(3, default="")
 
 
+@tagged("class", since=2)
 @dataclass(frozen=True, slots=True)
 class ClassTask:
     """A Python class that inherits from `peercron.Job`. Each attempt runs in its own process."""
@@ -75,6 +80,7 @@ class ClassTask:
     memory_max_bytes: int = 0
 
 
+@tagged("tcp", since=2)
 @dataclass(frozen=True, slots=True)
 class TcpTask:
     """A TCP exchange. The node connects, and sends the bytes in `send`."""

@@ -7,6 +7,7 @@ from enum import StrEnum
 
 from peercron.core.model.health_checks import Check
 from peercron.core.model.task_kinds import EnvEntry
+from peercron.core.stored_format import tagged
 
 
 class DstGap(StrEnum):
@@ -24,6 +25,7 @@ class DstOverlap(StrEnum):
     BOTH = "both"
 
 
+@tagged("cron", since=1)
 @dataclass(frozen=True, slots=True)
 class CronTrigger:
     """Slots from a cron expression in a time zone.
@@ -39,6 +41,7 @@ class CronTrigger:
     dst_overlap: DstOverlap | None = None
 
 
+@tagged("every", since=1)
 @dataclass(frozen=True, slots=True)
 class EveryTrigger:
     """Slots at anchor_ms + k * every_ms, for every integer k."""
@@ -47,6 +50,7 @@ class EveryTrigger:
     anchor_ms: int = 0
 
 
+@tagged("at", since=1)
 @dataclass(frozen=True, slots=True)
 class AtTrigger:
     """A single slot."""
@@ -54,6 +58,7 @@ class AtTrigger:
     at_ms: int
 
 
+@tagged("manual", since=1)
 @dataclass(frozen=True, slots=True)
 class ManualTrigger:
     """A trigger that creates no slots.
@@ -63,6 +68,7 @@ class ManualTrigger:
     """
 
 
+@tagged("when", since=2)
 @dataclass(frozen=True, slots=True)
 class ConditionTrigger:
     """A slot whenever the condition on the shared state becomes true; see `expressions.state_conditions`."""
@@ -70,6 +76,7 @@ class ConditionTrigger:
     condition: str
 
 
+@tagged("webhook", since=2)
 @dataclass(frozen=True, slots=True)
 class HookTrigger:
     """A slot for each POST /v1/hooks/{job}."""
@@ -78,6 +85,7 @@ class HookTrigger:
     secret: EnvEntry | None = None
 
 
+@tagged("on_event", since=2)
 @dataclass(frozen=True, slots=True)
 class EventTrigger:
     """A slot for each event of this name."""
@@ -86,6 +94,7 @@ class EventTrigger:
     name: str
 
 
+@tagged("on_queue", since=2)
 @dataclass(frozen=True, slots=True)
 class QueueTrigger:
     """A slot whenever an item is put into this queue."""
@@ -94,6 +103,7 @@ class QueueTrigger:
     name: str
 
 
+@tagged("on_probe", since=2)
 @dataclass(frozen=True, slots=True)
 class ProbeTrigger:
     """Creates a slot whenever a probe begins to pass, or begins to fail. The field `well` says which.

@@ -17,8 +17,9 @@ from json import dumps, loads
 from json.encoder import encode_basestring as quoted
 from typing import Any
 
-from peercron.core.feature_level import SINCE, default_of, late_fields
+from peercron.core.feature_level import default_of, late_fields
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState, Shard
+from peercron.core.stored_format import level_of_field
 
 
 def pack_run(run: Run) -> bytes:
@@ -61,7 +62,7 @@ def _fields_of(row: Shard | Attempt) -> list[Any]:
 @cache
 def _unknown_to_0_2() -> tuple[Any, ...]:
     """Return the default values of the fields that were added to `Attempt` after feature level 2."""
-    return tuple([default_of(field) for field in late_fields(Attempt) if SINCE[Attempt, field.name] > 2])
+    return tuple([default_of(field) for field in late_fields(Attempt) if level_of_field(field) > 2])
 
 
 @cache

@@ -21,6 +21,7 @@ from peercron.core.queries.misfire_and_overlap import Gap, misses
 from peercron.core.queries.slice_pauses import cluster_pause_after_ms, paused_entry
 from peercron.core.reasons import coded
 from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, Slice, TimeLeft, slice_at, time_left
+from peercron.core.stored_format import since
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +35,9 @@ class SlicePlan:
     slices: Slices
     #: Paused slots after this instant get the reason "cluster_paused". Other paused slots get "job_paused".
     #: This field is needed because `job` and `cursor` do not tell whether the cluster or the job was paused.
-    cluster_pause_after_ms: int = INSTANT_NEVER
+    #: It is not replicated, but has a level, because release 0.2.0 must be able to read the slice journal until the
+    #: cluster's level rises.
+    cluster_pause_after_ms: int = since(3, default=INSTANT_NEVER)
 
     def own(self, node: str) -> NodeSlots:
         """Return the slots of the job that belong to this node."""

@@ -15,12 +15,13 @@ from collections.abc import Iterable
 from peercron.consensus.configurations import decode
 from peercron.consensus.log_entry import BATCH, CONFIGURATION, Entry
 from peercron.core.commands import OpenSession
+from peercron.core.stored_format import TAGS
 from peercron.errors import TooOld
-from peercron.wire.codec import NAMES, UnknownRow, unpack_proposal
+from peercron.wire.codec import UnknownRow, unpack_proposal
 from peercron.wire.untyped_msgpack import unpack
 
 #: Every command that opens a session contains these bytes, so log entries without them need not be decoded.
-_MARK = NAMES[OpenSession].encode()
+_MARK = TAGS[OpenSession].encode()
 
 
 def incarnations(entries: Iterable[Entry], recoveries: int) -> dict[str, str]:

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import fields, is_dataclass, replace
-from typing import Any, get_args, get_type_hints
+from typing import Any, get_type_hints
 
 import pytest
 
-from peercron.core import commands
 from peercron.core.apply import apply
 from peercron.core.command_result import Refused
 from peercron.core.commands import (
     AcquireLock,
     CallHook,
     Checkpoint,
-    Command,
     CreateToken,
     EmitEvent,
     IncrKey,
@@ -34,7 +32,8 @@ from peercron.core.commands import (
     SilenceAlerts,
     StagePayload,
 )
-from peercron.core.commands.size_limits import BOUNDS, Bound, oversize
+from peercron.core.commands.declaration import COMMANDS, Bound
+from peercron.core.commands.size_limits import oversize
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.locks import Claim
 from peercron.core.model.tokens import Scope
@@ -97,19 +96,19 @@ def texts(kind: type, path: str = "") -> list[str]:
 
 
 def test_every_text_in_a_request_has_a_size_limit() -> None:
-    """A command with texts must be in BOUNDS, ELSEWHERE or CUT. In BOUNDS, each of its texts needs a limit."""
+    """A command with texts must have bounds, or be in ELSEWHERE or CUT. With bounds, each of its texts needs one."""
     # These fields need no limit of their own. They have the id of a run or a member that exists, or the key of a job
     # from a URL, and the HTTP server limits the length of URLs.
     known = {"claim.run_id", "member", "run_id", "key", "again"}
-    for kind in get_args(Command):
-        bounded, name = BOUNDS.get(kind), kind.__name__
+    for kind in COMMANDS:
+        bounded, name = kind.bounds or None, kind.__name__
         places = (bounded is not None) + (name in ELSEWHERE) + (name in CUT)
         assert places == (1 if texts(kind) else 0), (
             f"{name} must be in one group if it has texts, else in none; texts: {texts(kind)}"
         )
         assert set(texts(kind)) - set(bounded or texts(kind)) <= known, name
-    assert {type(sample) for sample in SAMPLES} == set(BOUNDS)
-    assert {*ELSEWHERE, *CUT} <= {*commands.__all__}
+    assert {type(sample) for sample in SAMPLES} == {kind for kind in COMMANDS if kind.bounds}
+    assert {*ELSEWHERE, *CUT} <= {kind.__name__ for kind in COMMANDS}
 
 
 def grown(path: str, value: Any, most: int) -> Any:
@@ -130,7 +129,7 @@ def value_at(command: Any, path: str) -> Any:
     return command
 
 
-CASES = [(sample, path, bound) for sample in SAMPLES for path, bound in BOUNDS[type(sample)].items()]
+CASES = [(sample, path, bound) for sample in SAMPLES for path, bound in sample.bounds.items()]
 
 
 @pytest.mark.parametrize(("sample", "path", "bound"), CASES, ids=[f"{type(s).__name__}.{p}" for s, p, _ in CASES])

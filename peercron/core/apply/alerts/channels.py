@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from peercron.core.apply.alerts.problems import drop_notice, forget_told
+from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands import BeginMessage, DeleteChannel, RecordDelivery, RecordPing, RouteAlerts, SetChannel
@@ -21,6 +22,7 @@ from peercron.core.reasons import free_text
 from peercron.core.schedule.quiet_hours import minute_of_day, quiet_minutes
 
 
+@applies(SetChannel)
 def set_channel(state: ClusterState, command: SetChannel) -> Verdict:
     """Create a channel or replace its settings. Notices that still wait are sent to the new target."""
     name = command.name
@@ -56,6 +58,7 @@ def set_channel(state: ClusterState, command: SetChannel) -> Verdict:
     return Done(state.index, name)
 
 
+@applies(DeleteChannel)
 def delete_channel(state: ClusterState, command: DeleteChannel) -> Verdict:
     """Delete a channel. Refuse if a job uses the channel, or if alerts about the cluster are routed to it."""
     name = command.name
@@ -69,6 +72,7 @@ def delete_channel(state: ClusterState, command: DeleteChannel) -> Verdict:
     return Done(state.index, name)
 
 
+@applies(RouteAlerts)
 def route_alerts(state: ClusterState, command: RouteAlerts) -> Verdict:
     """Choose the channels that get notices about problems of the cluster itself, such as lost nodes."""
     missing = next((name for name in command.channels if name not in state.channels), "")
@@ -78,6 +82,7 @@ def route_alerts(state: ClusterState, command: RouteAlerts) -> Verdict:
     return Done(state.index)
 
 
+@applies(BeginMessage)
 def begin_message(state: ClusterState, command: BeginMessage) -> Verdict:
     """Mark the channel's waiting notices, up to number `through`, as one message that is being sent.
 
@@ -94,6 +99,7 @@ def begin_message(state: ClusterState, command: BeginMessage) -> Verdict:
     return Done(state.index, channel.sending)
 
 
+@applies(RecordDelivery)
 def record_delivery(state: ClusterState, command: RecordDelivery) -> Verdict:
     """Record whether a message was sent, and return how many notices were removed from the channel's queue.
 
@@ -128,6 +134,7 @@ def record_delivery(state: ClusterState, command: RecordDelivery) -> Verdict:
     return Done(state.index, len(old))
 
 
+@applies(RecordPing)
 def record_ping(state: ClusterState, command: RecordPing) -> Verdict:
     """Record that the leader has requested a job's `ping` URL to report a successful run.
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands import ReportProblems, SilenceAlerts
@@ -91,6 +92,7 @@ def note_node(state: ClusterState, name: str, *, lost: bool) -> None:
         close_problem(state, ProblemKind.NODE_LOST, name)
 
 
+@applies(ReportProblems)
 def report_problems(state: ClusterState, command: ReportProblems) -> Verdict:
     """Open the problems that a node reports as open, and close those that it reports as ended.
 
@@ -118,6 +120,7 @@ def _exists(state: ClusterState, report: ProblemReport) -> bool:
     return True
 
 
+@applies(SilenceAlerts)
 def silence_alerts(state: ClusterState, command: SilenceAlerts) -> Verdict:
     """During the next `for_ms`, send no notices about jobs, nodes and queues whose names match a pattern.
 

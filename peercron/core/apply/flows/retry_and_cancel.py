@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from peercron.core.apply import ledger
+from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.downstream_jobs import start_step
 from peercron.core.apply.flows.lifecycle import close_flow, forget_steps, reopen_flow
 from peercron.core.apply.runs import cancel_flow, enqueue
@@ -16,6 +17,7 @@ from peercron.core.queries.packed_flows import find_flow
 from peercron.core.reasons import coded
 
 
+@applies(RetryFlow)
 def retry_flow(state: ClusterState, command: RetryFlow) -> Verdict:
     """Run steps of a flow again, in the same flow and slot. Returns the number of these steps.
 
@@ -59,6 +61,7 @@ def steps_of_retry(state: ClusterState, command: RetryFlow) -> list[str] | Refus
     return again
 
 
+@applies(CancelFlow)
 def cancel_live_flow(state: ClusterState, command: CancelFlow) -> Verdict:
     """Cancel the live runs of a flow. No further step of it starts."""
     flow = state.flows.get(command.flow_id)
