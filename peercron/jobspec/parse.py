@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Generator, Mapping
 from dataclasses import dataclass, field
+from typing import Any
 from unicodedata import normalize
 
 from peercron.core import limits
@@ -18,18 +19,25 @@ from peercron.jobspec.health_checks import read_checks
 from peercron.jobspec.modes import read_mode
 from peercron.jobspec.policies import read_policies
 from peercron.jobspec.problems import AddProblem, duration_ms
-from peercron.jobspec.schema import DEFAULT_KEYS, DOCUMENT_KEYS, JOB_KEYS, JobTable, convert, join_path, unknown_keys
+from peercron.jobspec.schema import (
+    DEFAULT_KEYS,
+    DEFAULTS_OF_MODE,
+    DOCUMENT_KEYS,
+    JOB_KEYS,
+    KEYS_OF_TASKS,
+    STORED_KEYS,
+    JobTable,
+    convert,
+    join_path,
+    unknown_keys,
+)
 from peercron.jobspec.spellings import respelled
-from peercron.jobspec.task_kinds import KEYS_OF_TASKS, read_task
+from peercron.jobspec.task_kinds import read_task
 from peercron.jobspec.triggers import EVERY_PREFIX, TIME_KEYS, read_trigger
 
 VERSION = 1
 #: Characters that people write between the words of a name, and that names cannot contain.
 _NOT_IN_NAMES = re.compile(r"[\s:/,;|&+]+")
-
-#: Each of these keys is allowed in one mode only. [defaults] may still set it, and it then applies only to the jobs
-#: in that mode.
-_DEFAULTS_OF_MODE = {"slice": Mode.SLICE, "on_absent": Mode.SLICE}
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,16 +203,23 @@ def _definition(table: JobTable, owner: str, add_problem: AddProblem) -> Definit
         task=read_task(table, add_problem),
         overlap=table.overlap,
         guarantee=table.guarantee,
-        timeout_ms=duration_ms("timeout", table.timeout, add_problem),
-        kill_grace_ms=duration_ms("kill_grace", table.kill_grace, add_problem),
+        **_stored_values(table, add_problem),
         on_disconnect=table.on_disconnect,
         checks=read_checks(table.checks, add_problem),
-        processes_max=table.processes_max or 0,
         description=(table.description or "").strip(),
         tags=tuple(dict.fromkeys(table.tags)),
         **read_mode(table, add_problem),
         **read_policies(table, add_problem),
     )
+
+
+def _stored_values(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
+    """Return the fields of the definition for the keys that are declared with `stored_as`."""
+    return {
+        field: duration_ms(key, value, add_problem) if JOB_KEYS[key].duration else value
+        for field, key in STORED_KEYS.items()
+        if (value := getattr(table, key)) is not None
+    }
 
 
 # Functions for the table [defaults].
@@ -228,7 +243,7 @@ def _mode_that_allows(defaults: Mapping[str, object]) -> dict[str, object]:
     """The defaults are checked by applying them to a dummy job. Return the `mode` or `queue` that this job needs."""
     if defaults.get("mode") == Mode.QUEUE.value:
         return {"queue": "x"}
-    modes = [mode for key, mode in _DEFAULTS_OF_MODE.items() if key in defaults]
+    modes = [mode for key, mode in DEFAULTS_OF_MODE.items() if key in defaults]
     return {"mode": modes[0].value} if modes else {}
 
 
@@ -244,7 +259,7 @@ def _with_defaults(table: object, defaults: Mapping[str, object]) -> object:
     mode = respelled("mode", mode, Mode) if mode else Mode.SINGLE
     # `flow` is a setting for the first job of a flow, so a job with `after` does not get it from [defaults].
     skipped |= {"flow"} if "after" in table else set()
-    skipped |= {key for key, needed in _DEFAULTS_OF_MODE.items() if mode != needed}
+    skipped |= {key for key, needed in DEFAULTS_OF_MODE.items() if mode != needed}
     skipped |= {key for key, tasks in KEYS_OF_TASKS.items() if not set(tasks) & table.keys()}
     # An empty time zone counts as a missing one, so the default applies.
     own = {key: value for key, value in table.items() if (key, value) != ("timezone", "")}

@@ -6,6 +6,7 @@ Reading the result again gives the same definition.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import fields
 from typing import Any
 
 from peercron.core.model.jobs import Definition
@@ -14,9 +15,12 @@ from peercron.jobspec.health_checks import render_check
 from peercron.jobspec.modes import render_mode
 from peercron.jobspec.parse import VERSION
 from peercron.jobspec.policies import render_policies
+from peercron.jobspec.schema import JOB_KEYS, STORED_KEYS
 from peercron.jobspec.task_kinds import render_task
 from peercron.jobspec.triggers import render_trigger
 from peercron.units import format_duration
+
+_STORED_FIELDS = tuple(field.name for field in fields(Definition) if field.name in STORED_KEYS)
 
 
 def render_document(jobs: Iterable[tuple[Definition, bool]]) -> dict[str, Any]:
@@ -56,12 +60,10 @@ def render_job(definition: Definition, *, paused: bool = False, owner: str = "")
         if (value := getattr(definition, key)) != getattr(DEFAULTS, key):
             table[key] = str(value)
     table |= render_mode(definition) | render_policies(definition)
-    if definition.timeout_ms:
-        table["timeout"] = format_duration(definition.timeout_ms)
-    if definition.kill_grace_ms != DEFAULTS.kill_grace_ms:
-        table["kill_grace"] = format_duration(definition.kill_grace_ms)
-    if definition.processes_max:
-        table["processes_max"] = definition.processes_max
+    for field in _STORED_FIELDS:
+        if (value := getattr(definition, field)) != getattr(DEFAULTS, field):
+            key = STORED_KEYS[field]
+            table[key] = format_duration(value) if JOB_KEYS[key].duration else value
     if definition.checks:
         table["checks"] = [render_check(check) for check in definition.checks]
     if paused:

@@ -1,21 +1,22 @@
 """The keys of a job as people write it, with their types, and the messages for keys and values that do not fit.
 
-The table types list the keys. `convert` checks a table against its type with msgspec, and turns msgspec's errors into
-messages that name the key and the accepted form.
+The table types declare the keys, each with its `Key`. `convert` checks a table against its type with msgspec, and turns
+msgspec's errors into messages that name the key and the accepted form.
 """
 
 from __future__ import annotations
 
 import datetime as dt
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from enum import StrEnum
 from functools import cache
-from typing import Any, TypeVar, get_args
+from typing import Annotated, Any, NamedTuple, TypeVar, get_args
 
 import msgspec
 
 from peercron.config.fields import nearest
+from peercron.core import limits
 from peercron.core.model.health_checks import CHECK_FALL, CHECK_RISE
 from peercron.core.model.policies import (
     Backoff,
@@ -34,8 +35,16 @@ from peercron.core.model.policies import (
 from peercron.core.model.task_kinds import Background
 from peercron.core.model.triggers import DstGap, DstOverlap
 from peercron.errors import Problem
+from peercron.jobspec.keys import Key, split_annotation
 from peercron.jobspec.spellings import respelled, right_key
 from peercron.units import INSTANT_FORM
+
+METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
+_DURATION = Key(duration=True)
+#: A duration for which the OpenAPI document states no pattern.
+_DURATION_WITHOUT_PATTERN = Key(duration=True, limits={"pattern": None})
+_RISE = Key("healthy after this many successes in a row", limits={"minimum": 1, "maximum": limits.CHECK_STREAK_MAX})
+_FALL = Key("unhealthy after this many failures in a row", limits={"minimum": 1, "maximum": limits.CHECK_STREAK_MAX})
 
 
 class Table(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
@@ -67,7 +76,7 @@ class CheckUrlTable(Table):
 
 class ServiceTable(Table):
     command: tuple[str, ...] | None = None
-    http: CheckUrlTable | None = None
+    http: Annotated[CheckUrlTable | None, Key(main_key="url")] = None
 
 
 class CheckTable(Table):
@@ -77,11 +86,13 @@ class CheckTable(Table):
     process: ProcessTable | None = None
     service: ServiceTable | None = None
     endpoint: str | None = None
-    observers: int = 0
-    interval: str | None = None
-    timeout: str | None = None
-    rise: int = CHECK_RISE
-    fall: int = CHECK_FALL
+    observers: Annotated[
+        int, Key("how many nodes must find the port unreachable; 0: a majority", limits={"minimum": 0})
+    ] = 0
+    interval: Annotated[str | None, _DURATION] = None
+    timeout: Annotated[str | None, _DURATION] = None
+    rise: Annotated[int, _RISE] = CHECK_RISE
+    fall: Annotated[int, _FALL] = CHECK_FALL
 
 
 class OnTable(Table):
@@ -91,34 +102,34 @@ class OnTable(Table):
     """
 
     tcp: str | None = None
-    http: CheckUrlTable | None = None
+    http: Annotated[CheckUrlTable | None, Key(main_key="url")] = None
     file: str | None = None
     event: str | None = None
     queue: str | None = None
     becomes: str | None = None
-    interval: str | None = None
-    timeout: str | None = None
-    rise: int | None = None
-    fall: int | None = None
+    interval: Annotated[str | None, _DURATION] = None
+    timeout: Annotated[str | None, _DURATION] = None
+    rise: Annotated[int | None, _RISE] = None
+    fall: Annotated[int | None, _FALL] = None
 
 
 class RetryTable(Table):
-    max: int
+    max: Annotated[int, Key(limits={"minimum": 0, "maximum": limits.RETRIES_MAX})]
     backoff: Backoff = Backoff.EXPONENTIAL
-    base: str = "10s"
-    cap: str = "5m"
+    base: Annotated[str, _DURATION] = "10s"
+    cap: Annotated[str, _DURATION] = "5m"
     jitter: bool = True
     on: RetryOn = RetryOn.OTHER_NODE
 
 
 class ConcurrencyTable(Table):
-    per_node: int = 0
-    per_job: int = 0
+    per_node: Annotated[int, Key(limits={"minimum": 0})] = 0
+    per_job: Annotated[int, Key(limits={"minimum": 0})] = 0
 
 
 class TcpTable(Table):
     host: str
-    port: int
+    port: Annotated[int, Key(limits={"minimum": 1, "maximum": 65_535})]
     send: str = ""
     expect: str = ""
 
@@ -130,15 +141,17 @@ class CalendarTable(Table):
 
 class MisfireTable(Table):
     policy: MisfirePolicy = MisfirePolicy.LATEST
-    window: str = "0s"
-    max: int | None = None
+    window: Annotated[str, _DURATION] = "0s"
+    max: Annotated[int | None, Key(limits={"minimum": 1, "maximum": limits.MISFIRE_REPLAY_MAX})] = None
 
 
 class FlowTable(Table):
     """Limits for flows whose first step is this job: whether they may overlap, and how long each may take."""
 
-    overlap: Overlap | None = None
-    within: str = "0s"
+    overlap: Annotated[Overlap | None, Key("what a new flow does while an earlier one is live; null: both run")] = None
+    within: Annotated[
+        str, Key("a flow that takes longer than this is reported as a problem; 0s: no limit", duration=True)
+    ] = "0s"
 
 
 class NotifyTable(Table):
@@ -146,15 +159,15 @@ class NotifyTable(Table):
 
     to: tuple[str, ...] = ()
     after: int = 1
-    remind: str = "0s"
+    remind: Annotated[str, _DURATION_WITHOUT_PATTERN] = "0s"
 
 
 class ExpectationsTable(Table):
     """Time limits: how soon a due run must start and end, and how long the job may go without a successful run."""
 
-    start: str = "0s"
-    end: str = "0s"
-    success: str = "0s"
+    start: Annotated[str, _DURATION_WITHOUT_PATTERN] = "0s"
+    end: Annotated[str, _DURATION_WITHOUT_PATTERN] = "0s"
+    success: Annotated[str, _DURATION_WITHOUT_PATTERN] = "0s"
 
 
 class KeepTable(Table):
@@ -164,8 +177,8 @@ class KeepTable(Table):
     limits still apply.
     """
 
-    history: str | None = None
-    output: str | None = None
+    history: Annotated[str | None, _DURATION_WITHOUT_PATTERN] = None
+    output: Annotated[str | None, _DURATION_WITHOUT_PATTERN] = None
     output_max: str | None = None
 
 
@@ -183,8 +196,8 @@ class ReferenceTable(Table):
 
 
 class HttpTable(Table):
-    url: str
-    method: str | None = None
+    url: Annotated[str, Key(limits={"format": "uri"})]
+    method: Annotated[str | None, Key(limits={"enum": [*METHODS, None]})] = None
     headers: dict[str, str] = msgspec.field(default_factory=dict)
     body: str | None = None
     body_base64: str | None = None
@@ -196,86 +209,264 @@ class HttpTable(Table):
 class JobTable(Table):
     """A job. None means that the key was not given."""
 
-    name: str
-    owner: str | None = None
-    namespace: str = "default"
-    description: str | None = None
-    tags: tuple[str, ...] = ()
-    schedule: str | None = None
-    every: str | None = None
-    at: dt.datetime | None = None
-    anchor: dt.datetime | None = None
-    when: str | None = None
-    webhook: bool | None = None
-    webhook_secret: dict[str, object] | None = None
-    on: OnTable | None = None
-    command: tuple[str, ...] | None = None
-    shell: str | None = None
-    http: HttpTable | None = None
-    tcp: TcpTable | None = None
-    class_: str | None = msgspec.field(default=None, name="class")
-    memory_max: str | None = None
-    background: Background | None = None
-    processes_max: int | None = None
-    params: dict[str, object] | None = None
+    name: Annotated[str, Key("unique in its namespace", form="job_name", in_defaults=False)]
+    owner: Annotated[
+        str | None,
+        Key(
+            "who manages the job; `apply` with `prune` deletes only jobs with the same `owner` as the file",
+            limits={"maxLength": 512},
+            in_defaults=False,
+        ),
+    ] = None
+    namespace: Annotated[str, Key(form="name")] = "default"
+    description: Annotated[
+        str | None, Key("for people", limits={"maxLength": limits.DESCRIPTION_LENGTH_MAX}, in_defaults=False)
+    ] = None
+    tags: Annotated[
+        tuple[str, ...], Key("labels for people and for selecting jobs", limits={"maxItems": limits.TAGS_MAX})
+    ] = ()
+    schedule: Annotated[
+        str | None,
+        Key("cron expression with five fields, or six with seconds first", role="trigger", in_defaults=False),
+    ] = None
+    every: Annotated[
+        str | None,
+        Key(
+            "time between slots, counted from `anchor` or from 1970-01-01 00:00 in `timezone`",
+            duration=True,
+            role="trigger",
+            in_defaults=False,
+        ),
+    ] = None
+    at: Annotated[
+        dt.datetime | None,
+        Key("run once, at this instant", limits={"format": "date-time"}, role="trigger", in_defaults=False),
+    ] = None
+    anchor: Annotated[dt.datetime | None, Key(limits={"format": "date-time"}, in_defaults=False)] = None
+    when: Annotated[str | None, Key("run each time this condition becomes true", role="trigger", in_defaults=False)] = (
+        None
+    )
+    webhook: Annotated[bool | None, Key("run at each POST /v1/hooks/{name}", role="trigger", in_defaults=False)] = None
+    webhook_secret: Annotated[
+        dict[str, object] | None,
+        Key(
+            "where the node reads the value: from a file, an environment variable or a systemd credential",
+            form="reference",
+            in_defaults=False,
+        ),
+    ] = None
+    on: Annotated[
+        OnTable | None,
+        Key(
+            "what starts a run: a port or URL that goes down or comes up, a file that appears or disappears, an "
+            "event, or a new item in a queue",
+            role="trigger",
+            in_defaults=False,
+        ),
+    ] = None
+    command: Annotated[
+        tuple[str, ...] | None,
+        Key("a program and its arguments", limits={"minItems": 1}, role="task", in_defaults=False),
+    ] = None
+    shell: Annotated[
+        str | None, Key("command line for /bin/sh -c", limits={"pattern": r"\S"}, role="task", in_defaults=False)
+    ] = None
+    http: Annotated[HttpTable | None, Key("an HTTP call", main_key="url", role="task", in_defaults=False)] = None
+    tcp: Annotated[
+        TcpTable | None,
+        Key("a TCP connection: what to send, and what the response must contain", role="task", in_defaults=False),
+    ] = None
+    class_: Annotated[
+        str | None, Key("Python class, as module:Class", form="class_name", role="task", in_defaults=False)
+    ] = msgspec.field(default=None, name="class")
+    memory_max: Annotated[
+        str | None,
+        Key(
+            "memory that all processes of an attempt may use together",
+            tasks=("command", "shell", "class"),
+            in_defaults=False,
+        ),
+    ] = None
+    background: Annotated[
+        Background | None,
+        Key("what happens to processes that are alive when the command exits", tasks=("command", "shell")),
+    ] = None
+    processes_max: Annotated[
+        int | None,
+        Key(
+            limits={"minimum": 1, "maximum": limits.PROCESSES_MAX_MAX},
+            tasks=("command", "shell", "class"),
+            stored_as="processes_max",
+        ),
+    ] = None
+    params: Annotated[
+        dict[str, object] | None,
+        Key(
+            "values for each run; a request can override them",
+            form="params",
+            limits={"maxProperties": limits.PARAMS_MAX},
+        ),
+    ] = None
     timezone: str | None = None
     dst: DstTable | None = None
-    timeout: str = "0s"
-    overlap: Overlap = Overlap.FORBID
+    timeout: Annotated[
+        str, Key("kill an attempt after this time; 0s: never", duration=True, stored_as="timeout_ms")
+    ] = "0s"
+    overlap: Annotated[Overlap, Key("what to do with a slot while an earlier run is live")] = Overlap.FORBID
     guarantee: Guarantee = Guarantee.AT_LEAST_ONCE
-    misfire: MisfireTable = msgspec.field(default_factory=MisfireTable)
-    mode: Mode = Mode.SINGLE
-    nodes: tuple[str, ...] = ()
-    slice: str = "0s"
-    on_absent: OnAbsent = OnAbsent.SKIP
-    env: dict[str, object] | None = None
-    user: str | None = None
-    cwd: str | None = None
-    kill_grace: str = "10s"
-    on_disconnect: OnDisconnect = OnDisconnect.KILL
-    retry: RetryTable | None = None
-    jitter: str | None = None
-    checks: tuple[CheckTable, ...] = ()
-    failback: Failback | None = None
-    failback_after: str | None = None
-    after: tuple[str, ...] = ()
+    misfire: Annotated[
+        MisfireTable, Key("what to do with slots that no node could start in time", main_key="policy")
+    ] = msgspec.field(default_factory=MisfireTable)
+    mode: Annotated[Mode, Key("how the nodes share the job")] = Mode.SINGLE
+    nodes: Annotated[tuple[str, ...], Key("nodes that may run the job; empty: all", limits={"uniqueItems": True})] = ()
+    slice: Annotated[str, Key("in mode slice: length of a node's turn", duration=True, mode=Mode.SLICE)] = "0s"
+    on_absent: Annotated[
+        OnAbsent, Key("in mode slice: what to do with the slots of a node that is down", mode=Mode.SLICE)
+    ] = OnAbsent.SKIP
+    env: Annotated[
+        dict[str, object] | None,
+        Key(
+            "environment variables; each value is text, or an object that says where the node reads the value",
+            form="environment",
+            tasks=("command", "shell", "class"),
+        ),
+    ] = None
+    user: Annotated[str | None, Key(tasks=("command", "shell"))] = None
+    cwd: Annotated[
+        str | None, Key("an absolute path", limits={"pattern": "^/"}, tasks=("command", "shell", "class"))
+    ] = None
+    kill_grace: Annotated[str, Key("time between SIGTERM and SIGKILL", duration=True, stored_as="kill_grace_ms")] = (
+        "10s"
+    )
+    on_disconnect: Annotated[OnDisconnect, Key("what to do with a live attempt if its node loses the cluster")] = (
+        OnDisconnect.KILL
+    )
+    retry: Annotated[RetryTable | None, Key(main_key="max")] = None
+    jitter: Annotated[
+        str | None, Key("maximum delay of a slot; the actual delay is random but reproducible", duration=True)
+    ] = None
+    checks: Annotated[tuple[CheckTable, ...], Key(limits={"maxItems": limits.CHECKS_PER_JOB_MAX})] = ()
+    failback: Annotated[Failback | None, Key(mode=Mode.STANDBY, in_defaults=False)] = None
+    failback_after: Annotated[
+        str | None,
+        Key(
+            "in mode standby: how long a preferred node must be healthy before the job returns to it",
+            duration=True,
+            mode=Mode.STANDBY,
+            in_defaults=False,
+        ),
+    ] = None
+    after: Annotated[
+        tuple[str, ...], Key("run after these jobs", limits={"maxItems": limits.AFTER_MAX}, in_defaults=False)
+    ] = ()
     require: Require | None = None
-    flow: FlowTable = msgspec.field(default_factory=FlowTable)
-    notify: NotifyTable = msgspec.field(default_factory=NotifyTable)
+    flow: Annotated[
+        FlowTable,
+        Key(
+            "settings of the flows that this job begins: whether they may overlap, and when they are reported as late",
+            main_key="overlap",
+        ),
+    ] = msgspec.field(default_factory=FlowTable)
+    notify: Annotated[NotifyTable, Key(main_key="to")] = msgspec.field(default_factory=NotifyTable)
     expect: ExpectationsTable = msgspec.field(default_factory=ExpectationsTable)
     ping: str | None = None
-    keep: KeepTable = msgspec.field(default_factory=KeepTable)
+    keep: Annotated[
+        KeepTable,
+        Key(
+            "limits for the job's history and outputs; for this job, `history` overrides the node option --keep-"
+            "history, and `output` overrides --keep-output"
+        ),
+    ] = msgspec.field(default_factory=KeepTable)
     mailto: str | None = None
     mailfrom: str | None = None
     concurrency: ConcurrencyTable = msgspec.field(default_factory=ConcurrencyTable)
-    pool: str | None = None
-    lock: str | None = None
-    queue: str | None = None
-    calendar: CalendarTable = msgspec.field(default_factory=CalendarTable)
-    where: str = ""
-    losers: Losers | None = None
-    count: int | None = None
-    order: tuple[str, ...] | None = None
-    sync: bool | None = None
-    quorum: Quorum | None = None
-    paused: bool | None = None
-
-
-JOB_KEYS = JobTable.__struct_encode_fields__
-#: Maps a key of jobs.toml to the only mode that allows it.
-#: `slice` and `on_absent` also belong to one mode, but are not listed, because [defaults] may set them.
-MODE_KEYS = dict.fromkeys(("failback", "failback_after"), Mode.STANDBY) | {"losers": Mode.CONTEND}
-MODE_KEYS |= dict.fromkeys(("count", "order", "sync", "quorum"), Mode.PARALLEL)
-#: Keys that [defaults] may set: all except those in MODE_KEYS and those listed here.
-DEFAULT_KEYS = tuple(
-    key for key in JOB_KEYS
-    if key not in MODE_KEYS
-    and key not in (
-        "name", "schedule", "every", "at", "anchor", "when", "webhook", "webhook_secret", "on",
-        "command", "shell", "http", "tcp", "class", "memory_max", "paused", "owner", "after", "queue",
-        "description",
+    pool: Annotated[str | None, Key("the pool that limits how many attempts run at the same time")] = None
+    lock: Annotated[str | None, Key("lock that each attempt holds; a run waits for it", form="name_in_namespace")] = (
+        None
     )
-)  # fmt: skip
+    queue: Annotated[
+        str | None,
+        Key(
+            "run the job once for each item of this queue; in mode queue, each slot of the job adds an item to it",
+            form="name_in_namespace",
+            in_defaults=False,
+        ),
+    ] = None
+    calendar: CalendarTable = msgspec.field(default_factory=CalendarTable)
+    where: Annotated[
+        str, Key("run only on nodes for which this expression is true", limits={"maxLength": limits.WHERE_LENGTH_MAX})
+    ] = ""
+    losers: Annotated[
+        Losers | None,
+        Key(
+            "in mode contend: what the other nodes do after one node has succeeded",
+            mode=Mode.CONTEND,
+            in_defaults=False,
+        ),
+    ] = None
+    count: Annotated[
+        int | None,
+        Key(
+            "in mode parallel: run on this many nodes, instead of on all",
+            limits={"minimum": 1},
+            mode=Mode.PARALLEL,
+            in_defaults=False,
+        ),
+    ] = None
+    order: Annotated[
+        tuple[str, ...] | None,
+        Key(
+            "in mode parallel: only these nodes run the job, one after another, in this order",
+            mode=Mode.PARALLEL,
+            in_defaults=False,
+        ),
+    ] = None
+    sync: Annotated[
+        bool | None,
+        Key(
+            "in mode parallel: all nodes wait for each other and start together", mode=Mode.PARALLEL, in_defaults=False
+        ),
+    ] = None
+    quorum: Annotated[
+        Quorum | None, Key("in mode parallel: how many nodes must succeed", mode=Mode.PARALLEL, in_defaults=False)
+    ] = None
+    paused: Annotated[
+        bool | None, Key("whether the job is paused; missing or null in a request: no change", in_defaults=False)
+    ] = None
+
+
+class KeyField(NamedTuple):
+    """The field of a table type that declares a key."""
+
+    attribute: str
+    kind: Any
+    required: bool
+    key: Key
+
+
+@cache
+def fields_of(table: type[Table]) -> Mapping[str, KeyField]:
+    """Return key -> field for a table type. Cached, because looking them up takes longer than converting a job."""
+    found = {}
+    for spec in msgspec.structs.fields(table):
+        kind, key = split_annotation(spec.type)
+        found[spec.encode_name] = KeyField(spec.name, kind, spec.required, key)
+    return found
+
+
+#: The keys of a job, in the order of their fields. The lists below follow from them.
+JOB_KEYS = {name: field.key for name, field in fields_of(JobTable).items()}
+DEFAULT_KEYS = tuple(name for name, key in JOB_KEYS.items() if key.in_defaults)
+TASK_KEYS = tuple(name for name, key in JOB_KEYS.items() if key.role == "task")
+#: A job without any of these keys runs after other jobs (`after`), for the items of its queue (`queue`), or on request.
+TRIGGER_KEYS = tuple(name for name, key in JOB_KEYS.items() if key.role == "trigger")
+#: Key -> the tasks that allow it. Keys that every task allows are not listed.
+KEYS_OF_TASKS = {name: key.tasks for name, key in JOB_KEYS.items() if key.tasks}
+#: Key -> the only mode that allows it: first the keys that only a job may set, then those that [defaults] may set too.
+MODE_KEYS = {name: key.mode for name, key in JOB_KEYS.items() if key.mode and not key.in_defaults}
+DEFAULTS_OF_MODE = {name: key.mode for name, key in JOB_KEYS.items() if key.mode and key.in_defaults}
+#: Field of `Definition` -> the key whose value it has; see `Key.stored_as`.
+STORED_KEYS = {key.stored_as: name for name, key in JOB_KEYS.items() if key.stored_as}
 DOCUMENT_KEYS = ("version", "owner", "defaults", "jobs")
 #: Keys that a later version will support. The message for them is "not supported by this version".
 PLANNED_KEYS = frozenset({"limits"})
@@ -313,18 +504,18 @@ def convert(table: dict[str, object], kind: type[TableT], path: str) -> tuple[Ta
     """
     problems = unknown_keys(table, path, kind.__struct_encode_fields__)
     fields = {}
-    for spec in _fields(kind):
-        if spec.encode_name in table:
-            value = table[spec.encode_name]
+    for name, field in fields_of(kind).items():
+        if name in table:
+            value = table[name]
             try:
-                fields[spec.name] = msgspec.convert(value, spec.type)
+                fields[field.attribute] = msgspec.convert(value, field.kind)
             except msgspec.ValidationError as error:
                 try:
-                    fields[spec.name] = msgspec.convert(respelled(spec.encode_name, value, spec.type), spec.type)
+                    fields[field.attribute] = msgspec.convert(respelled(name, value, field.kind, field.key), field.kind)
                 except msgspec.ValidationError:
-                    problems.append(_problem(str(error), spec.encode_name, path, value))
-        elif spec.required:
-            problems.append(Problem(join_path(path, spec.encode_name), "required"))
+                    problems.append(_problem(str(error), name, path, value))
+        elif field.required:
+            problems.append(Problem(join_path(path, name), "required"))
     return (None, problems) if problems else (kind(**fields), [])
 
 
@@ -392,18 +583,17 @@ def _problem_of_date(value: object) -> str:
     return ""
 
 
-@cache
-def _fields(kind: type[Table]) -> tuple[msgspec.structs.FieldInfo, ...]:
-    """Return the fields of a table type. Cached, because looking them up takes longer than converting a job."""
-    return msgspec.structs.fields(kind)
+def table_types(table: type[Table] = JobTable) -> list[type[Table]]:
+    """Return this table type and all table types within it."""
+    inner = [kind for field in fields_of(table).values() for kind in _classes(field.kind) if issubclass(kind, Table)]
+    return list(dict.fromkeys([table, *[found for kind in inner for found in table_types(kind)]]))
 
 
 def _type_of(key: str) -> Any:
     """Return the type of a key: a table type or an enum. `key` is a path in the job, like "checks[0].service"."""
     kind: Any = JobTable
     for name in _INDEX.sub("", key).split("."):
-        (spec,) = [spec for spec in _fields(kind) if spec.encode_name == name]
-        (kind,) = [found for found in _classes(spec.type) if issubclass(found, Table | StrEnum)]
+        (kind,) = [found for found in _classes(fields_of(kind)[name].kind) if issubclass(found, Table | StrEnum)]
     return kind
 
 

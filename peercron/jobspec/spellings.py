@@ -12,30 +12,8 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any, get_args, get_origin
 
-#: Keys whose value is a duration. A number means seconds.
-DURATION_KEYS = frozenset(
-    {
-        "every",
-        "timeout",
-        "kill_grace",
-        "slice",
-        "jitter",
-        "failback_after",
-        "interval",
-        "base",
-        "cap",
-        "window",
-        "within",
-        "remind",
-        "start",
-        "end",
-        "success",
-        "history",
-        "output",
-    }
-)
-#: Table -> the key that its short form sets. For example, `retry = 3` is short for `retry = {max = 3}`.
-MAIN_KEYS = {"retry": "max", "misfire": "policy", "http": "url", "flow": "overlap", "notify": "to"}
+from peercron.jobspec.keys import PLAIN, Key, split_annotation
+
 #: Key of jobs.toml -> what other products call it.
 _SYNONYMS = {
     "timezone": ("tz", "time_zone", "zone", "cron_tz"),
@@ -101,7 +79,7 @@ def plain_duration(text: str) -> str:
     return "".join(number + unit for number, unit in parts) if found else text
 
 
-def respelled(key: str, value: Any, annotation: Any) -> Any:
+def respelled(key: str, value: Any, annotation: Any, declared: Key = PLAIN) -> Any:
     """Convert a value to the type that its key requires, if the meaning is unambiguous. Otherwise return the value."""
     options = get_args(annotation) if get_origin(annotation) is not tuple else (annotation,)
     options = tuple(option for option in options if option is not type(None)) or (annotation,)
@@ -109,22 +87,22 @@ def respelled(key: str, value: Any, annotation: Any) -> Any:
     items = next((get_args(option)[0] for option in options if get_origin(option) is tuple), None)
     if isinstance(value, dict) and table is not None:
         types = dict(zip(table.__struct_encode_fields__, _types(table), strict=True))
-        return {name: respelled(name, each, types[name]) if name in types else each for name, each in value.items()}
+        return {name: respelled(name, each, *types[name]) if name in types else each for name, each in value.items()}
     if isinstance(value, list) and items is not None:
         return [respelled(key, each, items) for each in value]
-    if table is not None and key in MAIN_KEYS and isinstance(value, str | int | list) and not isinstance(value, bool):
-        return respelled(key, {MAIN_KEYS[key]: value}, annotation)
+    if table is not None and declared.main_key and isinstance(value, str | int | list) and not isinstance(value, bool):
+        return respelled(key, {declared.main_key: value}, annotation)
     if int in options and isinstance(value, float) and value.is_integer():
         return int(value)
-    if key in DURATION_KEYS and isinstance(value, int | float) and not isinstance(value, bool):
+    if declared.duration and isinstance(value, int | float) and not isinstance(value, bool):
         return f"{value}s"
     return _respelled_text(key, value, options, items) if isinstance(value, str) else value
 
 
-def _types(table: Any) -> list[Any]:
+def _types(table: Any) -> list[tuple[Any, Key]]:
     import msgspec
 
-    return [field.type for field in msgspec.structs.fields(table)]
+    return [split_annotation(field.type) for field in msgspec.structs.fields(table)]
 
 
 def _respelled_text(key: str, text: str, options: tuple[Any, ...], items: Any) -> Any:

@@ -24,32 +24,31 @@ from peercron.core.model.task_kinds import (
     TcpTask,
 )
 from peercron.jobspec.problems import AddProblem, exactly_one_of
-from peercron.jobspec.schema import ExpectResponseTable, ExpectTable, HttpTable, JobTable, ReferenceTable, unknown_keys
+from peercron.jobspec.schema import (
+    KEYS_OF_TASKS,
+    METHODS,
+    TASK_KEYS,
+    ExpectResponseTable,
+    ExpectTable,
+    HttpTable,
+    JobTable,
+    ReferenceTable,
+    fields_of,
+    unknown_keys,
+)
 from peercron.units import format_size, parse_size
 
-METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 #: peercron sets the variables with this prefix. They tell a process which run it belongs to, so jobs must not set them.
 RESERVED_PREFIX = "PEERCRON_"
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _CLASS_NAME = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*(\.[A-Za-z_]\w*)*", re.ASCII)
 _HEADER = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
-#: The keys that define the task, and the field of JobTable for each.
-_TASK_KEYS = {"command": "command", "shell": "shell", "http": "http", "tcp": "tcp", "class": "class_"}
-#: Maps a key of jobs.toml to the kinds of tasks that allow it. Keys that every kind allows are not listed.
-KEYS_OF_TASKS = {
-    "env": ("command", "shell", "class"),
-    "cwd": ("command", "shell", "class"),
-    "user": ("command", "shell"),
-    "memory_max": ("command", "shell", "class"),
-    "background": ("command", "shell"),
-    "processes_max": ("command", "shell", "class"),
-}
 
 
 def read_task(table: JobTable, add_problem: AddProblem) -> Task:
-    given = [key for key, field in _TASK_KEYS.items() if getattr(table, field) is not None]
+    given = [key for key in TASK_KEYS if getattr(table, fields_of(JobTable)[key].attribute) is not None]
     if len(given) != 1:
-        add_problem(given[1] if given else "command", exactly_one_of(list(_TASK_KEYS), given))
+        add_problem(given[1] if given else "command", exactly_one_of(list(TASK_KEYS), given))
     for key, tasks in KEYS_OF_TASKS.items():
         if getattr(table, key) is not None and given and not set(tasks) & set(given):
             add_problem(key, f"allowed only with {' or '.join(tasks)}")

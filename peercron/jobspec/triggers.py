@@ -35,7 +35,7 @@ from peercron.core.schedule.slots import check
 from peercron.core.schedule.zones import offset_at, zone_in_any_case, zone_named
 from peercron.jobspec.health_checks import probe_duration_ms, read_url_probe, render_url_probe
 from peercron.jobspec.problems import AddProblem, duration_ms, exactly_one_of
-from peercron.jobspec.schema import JOB_KEYS, JobTable, OnTable
+from peercron.jobspec.schema import JOB_KEYS, TRIGGER_KEYS, JobTable, OnTable
 from peercron.jobspec.task_kinds import read_reference
 from peercron.net.address import join_address, split_address
 from peercron.units import format_duration, format_instant, instant_ms
@@ -44,9 +44,6 @@ from peercron.units import format_duration, format_instant, instant_ms
 TIME_KEYS: Final = ("schedule", "every", "at")
 #: Prefix of a `schedule` that is an interval, such as "@every 5m" in Go's cron.
 EVERY_PREFIX: Final = "@every "
-#: A job has at most one of these keys. Without any of them, it runs after other jobs (`after`), for the items of its
-#: queue (`queue`), or on request.
-TRIGGER_KEYS: Final = (*TIME_KEYS, "when", "webhook", "on")
 #: Longest interval: a year. A job that runs less often needs a cron expression, which can name its date.
 EVERY_MS_MAX: Final = 366 * 86_400_000
 #: Default interval at which a file is checked.

@@ -26,6 +26,7 @@ from peercron.config import settings
 from peercron.core import limits
 from peercron.execution import constants as execution_limits
 from peercron.http.app import BODY_BYTES_MAX
+from peercron.jobspec.keys import split_annotation
 from peercron.jobspec.parse import read_document
 from peercron.jobspec.schema import DOCUMENT_KEYS, JobTable, Table
 from tests.style.docs_pages import PAGES, code_blocks
@@ -273,7 +274,7 @@ def test_the_reference_is_up_to_date() -> None:
 def keys_of(table: type[Table], path: str = "") -> Iterator[tuple[str, Any]]:
     """Yield each key of a table of jobs.toml with its default. Keys of nested tables are included."""
     for field in msgspec.structs.fields(table):
-        kinds = [kind for kind in _kinds(field.type) if kind is not type(None)]
+        kinds = [kind for kind in _kinds(split_annotation(field.type)[0]) if kind is not type(None)]
         inner = [kind for kind in kinds if isinstance(kind, type) and issubclass(kind, Table)]
         key = f"{path}{field.encode_name}"
         if len(inner) < len(kinds):
