@@ -1,4 +1,7 @@
-"""Texts that tell people why an attempt ended as it did."""
+"""Texts that tell people why an attempt ended as it did.
+
+`core.reasons.outcomes` derives `reason_code` from the beginning of these texts. Add a pattern there if you reword one.
+"""
 
 from __future__ import annotations
 

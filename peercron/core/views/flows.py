@@ -17,7 +17,8 @@ from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import KnownFlow, start_of_flow, start_of_run
 from peercron.core.queries.runs import attempts_of, find_entry, find_run
-from peercron.core.reasons import code_of, words
+from peercron.core.reasons import words
+from peercron.core.reasons.outcomes import outcome_code
 from peercron.core.views.explain_slot import local_zone
 from peercron.core.views.json_rows import instant
 
@@ -112,7 +113,9 @@ def _step_view(state: ClusterState, known: KnownFlow, key: str) -> dict[str, Any
     reason = run.reason if run is not None and not step.ended_ms else step.reason
     now = run.state if run is not None else step.state
     found = StepState.NOT_NEEDED if step.needless else StepState(now.value)
-    return _view(key, found, words(reason), code_of(reason)) | {"after": after} | _run_facts(state, step, run)
+    return (
+        _view(key, found, words(reason), outcome_code(found, reason)) | {"after": after} | _run_facts(state, step, run)
+    )
 
 
 def _still_awaited(state: ClusterState, known: KnownFlow, key: str) -> Iterator[str]:

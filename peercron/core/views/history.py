@@ -7,7 +7,8 @@ from typing import Any
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
-from peercron.core.reasons import code_of, words
+from peercron.core.reasons import words
+from peercron.core.reasons.outcomes import outcome_code
 from peercron.core.views.json_rows import instant
 
 
@@ -34,7 +35,7 @@ def history_view(row: HistoryRow, now_ms: int) -> dict[str, Any]:
         "manual": row.manual,
         "state": row.outcome,
         "reason": words(row.reason),
-        "reason_code": code_of(row.reason),
+        "reason_code": outcome_code(row.outcome, row.reason),
         "attempts": row.attempts,
         "nodes": row.nodes.split(",") if row.nodes else [],
         "exit_code": row.exit_code,

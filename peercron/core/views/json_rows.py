@@ -20,6 +20,7 @@ from peercron.core.queries.packed_flows import flow_of_slot
 from peercron.core.queries.queue_item_runs import item_of
 from peercron.core.queries.runs import find_entry, find_run, run_of_shard
 from peercron.core.reasons import code_of, words
+from peercron.core.reasons.outcomes import outcome_code
 
 #: The Unix epoch. It is a naive datetime, because `isoformat` would otherwise append "+00:00" to each timestamp.
 _EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001
@@ -47,7 +48,7 @@ def run_view(state: ClusterState, run: Run) -> dict[str, Any]:
         "state": run.state.value,
         "params": dict(run.params),
         "reason": words(run.reason),
-        "reason_code": code_of(run.reason),
+        "reason_code": outcome_code(run.state, run.reason),
         "cause": words(run.cause),
         "cancel_requested": run.cancel_requested,
         "created_at": instant(run.created_ms),
@@ -106,7 +107,7 @@ def _shard_view(state: ClusterState, shard: Run) -> dict[str, Any]:
         "node": name_of(state, shard.member),
         "state": shard.state.value,
         "reason": words(shard.reason),
-        "reason_code": code_of(shard.reason),
+        "reason_code": outcome_code(shard.state, shard.reason),
         "attempt": _attempt_view(state, last) if last is not None else None,
     }
 
@@ -196,7 +197,7 @@ def ledger_view(state: ClusterState, entry: LedgerEntry) -> dict[str, Any]:
         "manual": entry.manual,
         "outcome": entry.outcome.value,
         "reason": words(entry.reason),
-        "reason_code": code_of(entry.reason),
+        "reason_code": outcome_code(entry.outcome, entry.reason),
         "attempts": entry.attempts,
         "node": name_of(state, entry.member) or None,
         "token": entry.token or None,
@@ -237,7 +238,7 @@ def _attempt_view(state: ClusterState, attempt: Attempt) -> dict[str, Any]:
         "finished_at": instant(attempt.finished_ms),
         "exit_code": attempt.exit_code,
         "reason": words(attempt.reason),
-        "reason_code": code_of(attempt.reason),
+        "reason_code": outcome_code(attempt.state, attempt.reason),
         "note": words(attempt.note),
         "why": words(attempt.why),
         "why_code": code_of(attempt.why),

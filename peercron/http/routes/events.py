@@ -12,7 +12,8 @@ from peercron.config.fields import nearest
 from peercron.core.cluster_state import Resource
 from peercron.core.model.event_log import AUDIT, END_OF_COMMAND, KINDS, AuditLog, Event, EventLog, Position
 from peercron.core.model.tokens import Scope
-from peercron.core.reasons import code_of, words
+from peercron.core.reasons import words
+from peercron.core.reasons.outcomes import outcome_code
 from peercron.core.views import json_rows
 from peercron.errors import Compacted
 from peercron.http.errors import BadRequest
@@ -133,7 +134,10 @@ def event_view(event: Event) -> dict[str, Any]:
     view = {"id": f"{event.index}.{event.n}", "at": json_rows.instant(event.at_ms or None)}
     facts = dict(event.facts)
     if isinstance(reason := facts.get("reason"), str):
-        facts |= {"reason": words(reason), "reason_code": code_of(reason)}
+        facts |= {
+            "reason": words(reason),
+            "reason_code": outcome_code(event.what if event.kind == "run" else "", reason),
+        }
     return view | {"kind": event.kind, "what": event.what, "name": event.name} | facts
 
 

@@ -27,7 +27,7 @@ def test_the_view_of_a_row_has_all_its_data() -> None:
         "manual": False,
         "state": "failed",
         "reason": "exit code 1",
-        "reason_code": "",
+        "reason_code": "exit_code",
         "attempts": 2,
         "nodes": ["a", "b"],
         "exit_code": 1,

@@ -76,7 +76,9 @@ def test_the_view_of_a_run_has_all_its_data() -> None:
     put(state)
     fired(state, SLOT, left_out=())
     run = only_run(state)
-    ended = finished(run, AttemptState.FAILED, started_ms=NOW + 3, exit_code=3, output_tail="oops", reason="exit 3")
+    ended = finished(
+        run, AttemptState.FAILED, started_ms=NOW + 3, exit_code=3, output_tail="oops", reason="exit code 3"
+    )
     done(state, replace(ended, cpu_ms=40))
     assert find_run_view(state, run.id) == {
         "id": run.id,
@@ -86,8 +88,8 @@ def test_the_view_of_a_run_has_all_its_data() -> None:
         "manual": False,
         "state": "failed",
         "params": {},
-        "reason": "exit 3",
-        "reason_code": "",
+        "reason": "exit code 3",
+        "reason_code": "exit_code",
         "cause": "",
         "cancel_requested": False,
         "created_at": instant(SLOT),
@@ -105,8 +107,8 @@ def test_the_view_of_a_run_has_all_its_data() -> None:
                 "started_at": instant(NOW + 3),
                 "finished_at": instant(NOW),
                 "exit_code": 3,
-                "reason": "exit 3",
-                "reason_code": "",
+                "reason": "exit code 3",
+                "reason_code": "exit_code",
                 "note": "",
                 "why": "the only node that could take the run",
                 "why_code": "only_node",
@@ -147,7 +149,7 @@ def test_a_run_shows_its_shards_in_order_and_who_is_asked_to_contend() -> None:
     assert {name: view[name] for name in ("shards", "asked", "barrier_opened_at")} == {
         "shards": [
             {"id": "1/1#0", "n": 0, "node": "a", "state": "queued"} | row,
-            {"id": "1/1#1", "n": 1, "node": "b", "state": "lost"} | row | {"reason": "gone"},
+            {"id": "1/1#1", "n": 1, "node": "b", "state": "lost"} | row | {"reason": "gone", "reason_code": "lost"},
         ],
         "asked": ["b"],
         "barrier_opened_at": None,
