@@ -16,8 +16,6 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from peercron.http.sequential_write_shortcut import SequentialWrites
-
 log = logging.getLogger(__name__)
 
 #: Maximum number of connections.
@@ -49,7 +47,6 @@ class Connection(web.RequestHandler):
         #: A callback that returns True while no request is pending. It is set only on a frame connection, which
         #: carries many requests over one WebSocket.
         self.is_idle: Callable[[], bool] | None = None
-        self._sequential_writes = SequentialWrites(self)
         #: How many requests have succeeded so far.
         self.served = 0
         #: When the client last sent data.
@@ -67,23 +64,9 @@ class Connection(web.RequestHandler):
 
     def data_received(self, data: bytes) -> None:
         self.heard_s = self._now_s()
-        # To parse data that it already has, aiohttp calls this method with b"".
-        if data and self._sequential_writes.take(data):
-            return
         if self.request is None and self.head_since_s is None:
             self.head_since_s = self.heard_s
         super().data_received(data)
-
-    async def finish_response(
-        self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
-    ) -> tuple[web.StreamResponse, bool]:
-        finished = await super().finish_response(request, resp, start_time)
-        self._sequential_writes.answered(request, finished[0])
-        return finished
-
-    async def shutdown(self, timeout: float | None = 15.0) -> None:
-        await self._sequential_writes.finish(timeout)
-        await super().shutdown(timeout)
 
     @property
     def receives_body(self) -> bool:

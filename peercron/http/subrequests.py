@@ -55,10 +55,7 @@ class InnerRequest(web.Request):
         message = RawRequestMessage(
             method, target, HttpVersion11, CIMultiDictProxy(own), (), False, None, False, False, url
         )
-        # Use the current task, because the outer request's task may have ended (see `sequential_write_shortcut`).
-        task = asyncio.current_task()
-        assert task is not None, "aiohttp handles each request in a task"
-        super().__init__(message, outer.content, outer.protocol, outer.writer, task, task.get_loop())
+        super().__init__(message, outer.content, outer.protocol, outer.writer, outer.task, outer.task.get_loop())
         self._body, self._app = body, outer.app
         #: Whether the client has stopped waiting for the response. It may still be connected.
         self.is_abandoned = False

@@ -2,8 +2,7 @@
 middlewares, which cost more than the write itself.
 
 A plain request has no query and no unusual headers. Plain requests arrive on a WebSocket (see
-`peercron/api/frames.py`), or on an HTTP connection where `sequential_write_shortcut` finds them. They get
-the same responses as from the normal handlers in `http/routes`.
+`peercron/api/frames.py`). They get the same responses as from the normal handlers in `http/routes`.
 """
 
 from __future__ import annotations
