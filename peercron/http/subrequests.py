@@ -1,6 +1,9 @@
 """Requests inside a request: the operations of a batch, and the requests on a frame connection (one WebSocket).
 
 The routes answer them like separate requests.
+
+`InnerRequest` calls the constructor of `web.Request`, which aiohttp does not document. The documented way to make a
+request is `clone`, but a clone keeps the body and the path parameters of the original.
 """
 
 from __future__ import annotations
@@ -42,7 +45,8 @@ class InnerRequest(web.Request):
         body: body of this request.
     """
 
-    ATTRS = web.Request.ATTRS | {"_app", "_body", "is_abandoned", "on_accepted"}
+    # In asyncio's debug mode, aiohttp warns about attributes that it does not know, even about those of a subclass.
+    __setattr__ = object.__setattr__  # type: ignore[assignment]
 
     def __init__(
         self, outer: web.Request, *, method: str, target: str, headers: Mapping[str, str], body: bytes
@@ -56,7 +60,8 @@ class InnerRequest(web.Request):
             method, target, HttpVersion11, CIMultiDictProxy(own), (), False, None, False, False, url
         )
         super().__init__(message, outer.content, outer.protocol, outer.writer, outer.task, outer.task.get_loop())
-        self._body, self._app = body, outer.app
+        self._inner_body, self._outer_app = body, outer.app
+        self._inner_match: UrlMappingMatchInfo | None = None
         #: Whether the client has stopped waiting for the response. It may still be connected.
         self.is_abandoned = False
         #: Callback that sends the client an early message: the leader has accepted the change. The response follows
@@ -65,14 +70,19 @@ class InnerRequest(web.Request):
 
     @property
     def app(self) -> web.Application:
-        return self._app
+        return self._outer_app
+
+    @property
+    def match_info(self) -> UrlMappingMatchInfo:
+        assert self._inner_match is not None, "only a request that was routed has path parameters"
+        return self._inner_match
 
     @property
     def transport(self) -> asyncio.Transport | None:
         return None if self.is_abandoned else super().transport
 
     async def read(self) -> bytes:
-        return self._body
+        return self._inner_body
 
     async def respond(self) -> web.Response:
         """Return the response of the route. It has the status and the body that a separate request would get."""
@@ -83,7 +93,7 @@ class InnerRequest(web.Request):
 
     async def respond_with(self, handler: Handler, match: UrlMappingMatchInfo) -> web.Response:
         """Return the response of this handler. `match` has the parameters of the path."""
-        self._match_info = match
+        self._inner_match = match
         response = await count_requests(self, partial(handle_errors, handler=handler))
         assert isinstance(response, web.Response), "routes that send streams refuse inner requests"
         return response
