@@ -22,9 +22,10 @@ from peercron.client.errors import (
     no_response_error,
     reason_of,
 )
-from peercron.client.failover import PAUSE_S, Failover
+from peercron.client.failover import PAUSE_S
 from peercron.client.idempotency import STATUS, key_header, retry_header
 from peercron.client.request_encoding import Request, authorization, encode_body
+from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.clock import Clock, SystemClock
 from peercron.errors import (
     Busy,
@@ -80,6 +81,8 @@ class Connection:
     clock: Clock = field(default_factory=SystemClock)
     #: Called before all addresses are tried again, with the number of seconds to sleep.
     pause: Callable[[float], object] = field(default_factory=lambda: Event().wait)
+    #: Returns the exception for an error response, from its status and body, the node's address and the method.
+    to_error: Callable[[int, bytes, str, str], PeercronError] = error_of
 
     def request(
         self,
@@ -114,60 +117,56 @@ class Connection:
             OutcomeUnknown: the write may have been carried out, but no node has confirmed it.
             Refused, ConfigError: a node refused the request.
         """
-        failover = Failover(self.clock.monotonic(), self.timeout_s)
+        retries = RetryLoop(self.clock.monotonic, self.timeout_s)
         request = Request(method, path, body, params, dict(headers or {}))
         addresses = tuple(self.addresses)
         retry: dict[str, str] = {}
         if method not in SAFE and not again and len(addresses) > 1:
-            addresses, retry = self._find_live_node(failover)
+            addresses, retry = self._find_live_node(retries)
             if retry and (key := key_header(method, path)):
                 request, again = replace(request, headers=key | dict(request.headers)), True
         elif answer_s and len(addresses) > 1:
-            addresses, _ = self._find_live_node(failover)
+            addresses, _ = self._find_live_node(retries)
         # Split the timeout among the nodes:
         # - A write that must not be sent twice: the first node gets the whole timeout.
         # - A write with `retry` headers: the first node gets half. It has just answered, so it is unlikely to hang.
         # - Any other request: all nodes get equal parts.
         parts = (2 if retry else len(addresses)) if method in SAFE or again else 1
-        unknown: OutcomeUnknown | None = None
+        tries = retries.rounds(lambda: addresses, lambda: parts, waits_for_start=False)
         while True:
-            for place, address in enumerate(addresses):
-                began_s = self.clock.monotonic()
-                share_s = failover.share_s(addresses[place:], began_s, parts)
-                try:
-                    return self._send(address, request, share_s + answer_s)
-                except OutcomeUnknown as error:
-                    if not again:
-                        raise _not_sent_again(error, addresses) from None
-                    unknown = error
-                    request = replace(request, headers={**request.headers, **retry})
-                except (Unreachable, NoLeader, Busy) as error:
-                    failover.record(address, error, self.clock.monotonic() - began_s)
-                if failover.is_over(self.clock.monotonic()):
-                    break
-            hopeless = failover.is_hopeless(addresses) or (failover.no_node_answered and unknown is not None)
-            if hopeless or failover.is_over(self.clock.monotonic() + PAUSE_S):
-                raise unknown or failover.error
-            self.pause(PAUSE_S)
+            if (next_try := next(tries)) is None:
+                self.pause(PAUSE_S)
+                continue
+            address, share_s = next_try
+            try:
+                return self._send(address, request, share_s + answer_s)
+            except OutcomeUnknown as error:
+                if not again:
+                    raise _not_sent_again(error, addresses) from None
+                request = retries.record_unknown(error, request, retry)
+            except WITHOUT_EFFECT as error:
+                retries.record(error)
 
-    def _find_live_node(self, failover: Failover) -> tuple[tuple[str, ...], dict[str, str]]:
+    def _find_live_node(self, retries: RetryLoop) -> tuple[tuple[str, ...], dict[str, str]]:
         """Find a node that answers. Raises Unreachable if none does.
 
         Returns the addresses, rotated so that this node comes first, and the headers for retrying a write. If the
         headers are empty, the caller must not retry a write that may have arrived: it might be carried out twice.
         """
-        for place, address in enumerate(self.addresses):
-            began_s = self.clock.monotonic()
-            share_s = failover.share_s(self.addresses[place:], began_s, len(self.addresses))
+        for place, (address, share_s) in enumerate(retries.round(self.addresses, lambda: len(self.addresses))):
             try:
                 retry = retry_header(self._send(address, Request("GET", STATUS), share_s).headers)
             except Unreachable as error:
-                failover.record(address, error, self.clock.monotonic() - began_s)
+                retries.record(error)
                 continue
             except (NoLeader, Busy):  # an error response, too, shows that the node is alive
                 retry = {}
             return (*self.addresses[place:], *self.addresses[:place]), retry
-        raise failover.error
+        raise retries.failover.error
+
+    def request_once(self, request: Request) -> Answer:
+        """Like `request`, but ask no node twice. This is for a caller that decides itself when to try again."""
+        return self._ask_each_node(lambda address: self._send(address, request, self.timeout_s), again=False)
 
     def stream(
         self, path: str, *, params: Mapping[str, object] | None = None, silence_s: float | None = None
@@ -203,7 +202,7 @@ class Connection:
         for address in self.addresses:
             try:
                 return ask(address)
-            except (Unreachable, NoLeader, Busy) as error:
+            except WITHOUT_EFFECT as error:
                 last = more_informative(last, error)
             except OutcomeUnknown as error:
                 if not again:
@@ -276,7 +275,7 @@ class Connection:
             raise no_response_error(url.netloc, method if sent_whole else "GET", reason_of(error)) from None
         response.close()
         link.close()
-        raise foreign or error_of(response.status, received, url.netloc, method)
+        raise foreign or self.to_error(response.status, received, url.netloc, method)
 
     def _new_http_connection(self, url: SplitResult, timeout_s: float) -> http.client.HTTPConnection:
         host, port = url.hostname or "", url.port

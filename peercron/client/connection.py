@@ -7,7 +7,6 @@ import secrets
 import ssl
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import Any, Final
 
 import aiohttp
@@ -27,10 +26,11 @@ from peercron.client.errors import (
     no_response_error,
     reason_of,
 )
-from peercron.client.failover import PAUSE_S, Failover
+from peercron.client.failover import PAUSE_S
 from peercron.client.frame_connections import FrameConnections
 from peercron.client.idempotency import IDEMPOTENCY_LEVEL, STATUS
 from peercron.client.request_encoding import Request, authorization, encode_body
+from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Problem, Unreachable
 
 #: Timeout for connecting to a node.
@@ -107,67 +107,57 @@ class AsyncConnection:
             OutcomeUnknown: the write may have been carried out, but no node has confirmed it.
             Refused, ConfigError, Compacted: a node refused the request.
         """
-        loop = asyncio.get_running_loop()
-        failover = Failover(loop.time(), self._timeout_s)
+        retries = RetryLoop(asyncio.get_running_loop().time, self._timeout_s)
         key = {} if method in SAFE else {"Idempotency-Key": secrets.token_hex(16)}
         request = Request(method, path, body, params, {**self._headers, **key, **(headers or {})}, on_accepted)
         if key and self._level == 0 and len(self.addresses) > 1:
-            await self._await_live_node(failover)
+            await self._await_live_node(retries)
         index = self._index
-        unknown: OutcomeUnknown | None = None
+        tries = retries.rounds(self._in_order, lambda: self._parts(method), waits_for_start=True)
         while True:
-            for place, address in enumerate(order := self._in_order()):
-                began_s = loop.time()
-                share_s = failover.share_s(order[place:], began_s, self._parts(method))
-                try:
-                    return await self._send(address, request, share_s + answer_s)
-                except OutcomeUnknown as error:
-                    unknown = error
-                    retry = {"Idempotency-Since": str(index)} if key else {}
-                    request = replace(request, headers={**request.headers, **retry})
-                    self.skip_node(address)
-                    if not await self._honours_keys():
-                        raise
-                except (Unreachable, NoLeader, Busy) as error:
-                    failover.record(address, error, loop.time() - began_s)
-                    self.skip_node(address)
-                if failover.is_over(loop.time()):
-                    break
-            if failover.is_over(loop.time() + PAUSE_S):
-                raise unknown or failover.error
-            await asyncio.sleep(PAUSE_S)
+            if (next_try := next(tries)) is None:
+                await asyncio.sleep(PAUSE_S)
+                continue
+            address, share_s = next_try
+            try:
+                return await self._send(address, request, share_s + answer_s)
+            except OutcomeUnknown as error:
+                request = retries.record_unknown(error, request, {"Idempotency-Since": str(index)} if key else {})
+                self.skip_node(address)
+                if not await self._honours_keys():
+                    raise
+            except WITHOUT_EFFECT as error:
+                retries.record(error)
+                self.skip_node(address)
 
-    async def _await_live_node(self, failover: Failover) -> None:
+    async def _await_live_node(self, retries: RetryLoop) -> None:
         """Find a live node. If another request is already searching, wait for its result instead.
 
         A program may begin with many writes at once, and one search is enough for all of them.
         """
         if self._found is not None:
             with suppress(TimeoutError):
-                async with asyncio.timeout_at(failover.deadline_s):
+                async with asyncio.timeout_at(retries.failover.deadline_s):
                     await self._found.wait()
             return
         self._found = found = asyncio.Event()
         try:
-            await self._find_live_node(failover)
+            await self._find_live_node(retries)
         finally:
             self._found = None
             found.set()
 
-    async def _find_live_node(self, failover: Failover) -> None:
+    async def _find_live_node(self, retries: RetryLoop) -> None:
         """Before the first write: find a node that answers, so that the write does not go to a node that hangs.
 
         The answer also has the current state index. A retried write needs it for the header Idempotency-Since. If no
         node answers, the write itself reports the error.
         """
-        loop = asyncio.get_running_loop()
-        for place, address in enumerate(order := self._in_order()):
-            began_s = loop.time()
-            share_s = failover.share_s(order[place:], began_s, len(order))
+        for address, share_s in retries.round(self._in_order(), lambda: len(self.addresses)):
             try:
                 await self._send(address, Request("GET", STATUS, headers=self._headers), share_s)
             except Unreachable as error:
-                failover.record(address, error, loop.time() - began_s)
+                retries.record(error)
                 continue
             except PeercronError:  # an error response, too, shows that the node is alive
                 self._first = self.addresses.index(address)

@@ -6,17 +6,13 @@ import asyncio
 import base64
 import json
 import os
-import ssl
-import urllib.error
-import urllib.request
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from http.client import HTTPException
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from peercron.clock import SystemClock
-from peercron.errors import LeaseLost, NoLeader, Refused
+from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from peercron.jobs.context import Facts, RunContext, payload_value
 
 if TYPE_CHECKING:
@@ -38,25 +34,18 @@ class ClusterClient:
     """
 
     def __init__(self, environ: Mapping[str, str], ca: str) -> None:
-        self._run_url = f"{environ['PEERCRON_URL']}/v1/runs/{quote(environ['PEERCRON_RUN_ID'], safe='')}"
+        self._url, self._credential, self._ca = environ["PEERCRON_URL"], environ["PEERCRON_TOKEN"], ca or None
+        self._run_path = f"/v1/runs/{quote(environ['PEERCRON_RUN_ID'], safe='')}"
         self._token = int(environ["PEERCRON_FENCING_TOKEN"])
         self._client: Client | None = None
         self._plain_client: SyncClient | None = None
         self._client_arguments: dict[str, Any] = {
-            "addresses": environ["PEERCRON_URL"],
-            "token": environ["PEERCRON_TOKEN"],
+            "addresses": self._url,
+            "token": self._credential,
             "label": f"{environ['PEERCRON_NODE']}/{os.getpid()}",
-            "ca_file": ca or None,
+            "ca_file": self._ca,
             "attempt": (environ["PEERCRON_RUN_ID"], self._token),
         }
-        self._headers = {
-            "Authorization": f"Bearer {environ['PEERCRON_TOKEN']}",
-            "Content-Type": "application/json",
-        }
-        handlers: list[urllib.request.BaseHandler] = [urllib.request.ProxyHandler({})]
-        if ca:
-            handlers.append(urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=ca)))
-        self._opener = urllib.request.build_opener(*handlers)
 
     async def checkpoint(self, data: str) -> None:
         """Store a checkpoint. While there is no leader, retry for up to RETRY_S, and then raise NoLeader.
@@ -68,7 +57,7 @@ class ClusterClient:
         until_s = clock.monotonic() + RETRY_S
         while True:
             try:
-                await asyncio.to_thread(self._post, f"{self._run_url}:checkpoint", body)
+                await asyncio.to_thread(self._post, f"{self._run_path}:checkpoint", body)
             except NoLeader:
                 if clock.monotonic() > until_s:
                     raise
@@ -77,7 +66,7 @@ class ClusterClient:
             else:
                 return
 
-    # Import the clients only when they are used, because aiohttp is slow to import and most runs do not need it.
+    # Import the clients only when they are used, because they are slow to import and most runs need none of them.
 
     @property
     def client(self) -> Client:
@@ -101,27 +90,27 @@ class ClusterClient:
         if self._plain_client is not None:
             await asyncio.to_thread(self._plain_client.close)
 
-    def _post(self, url: str, body: bytes) -> None:
-        request = urllib.request.Request(url, body, self._headers, method="POST")  # noqa: S310 - URL of this node
+    def _post(self, path: str, body: bytes) -> None:
+        from peercron.client import Connection
+        from peercron.client.request_encoding import Request
+
+        connection = Connection([self._url], REQUEST_S, self._credential, self._ca, to_error=_exception)
         try:
-            with self._opener.open(request, timeout=REQUEST_S) as response:
-                response.read()
-        except urllib.error.HTTPError as error:
-            raise _exception(error) from None
-        except (OSError, HTTPException) as error:  # HTTPException: the connection closed in mid-response
+            connection.request_once(Request("POST", path, body, headers={"Content-Type": "application/json"}))
+        except (Unreachable, OutcomeUnknown) as error:
             raise NoLeader(f"the node does not answer: {error}") from None
 
 
-def _exception(error: urllib.error.HTTPError) -> Exception:
+def _exception(status: int, body: bytes, _where: str, _method: str) -> PeercronError:
     """Convert an error response to the exception that `checkpoint` raises."""
     try:
-        problem = json.loads(error.read())
+        problem = json.loads(body)
         code, detail = str(problem["code"]), str(problem["detail"])
-    except (ValueError, KeyError, TypeError, OSError, HTTPException):
-        code, detail = "http", f"HTTP {error.code}"
+    except (ValueError, KeyError, TypeError):
+        code, detail = "http", f"HTTP {status}"
     if code == "stale_token":
         return LeaseLost(f"the cluster no longer counts this attempt as running, so it must stop: {detail}")
-    return NoLeader(detail) if error.code >= 500 or error.code == 429 else Refused(code, detail)
+    return NoLeader(detail) if status >= 500 or status == 429 else Refused(code, detail)
 
 
 def context_from(environ: Mapping[str, str], work: Mapping[str, Any], reach: ClusterClient) -> RunContext:

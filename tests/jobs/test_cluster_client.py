@@ -33,7 +33,8 @@ def test_a_run_knows_whether_its_item_is_too_long() -> None:
 
 
 async def test_a_checkpoint_is_sent_again_if_the_connection_ends_within_the_response() -> None:
-    responses = [b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{", b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"]
+    head = b"HTTP/1.1 200 OK\r\nPeercron-Index: 1\r\nContent-Length: 2\r\n\r\n"
+    responses = [head + b"{", head + b"{}"]
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b'"data":1}')
