@@ -1,4 +1,4 @@
-"""Commands for simple tables of named rows, like calendars and pools: list, rm and set."""
+"""Commands for simple tables of named rows, like calendars and pools: list and rm."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ import click
 
 from peercron.cli.completion import named
 from peercron.cli.options import common, options_of
-from peercron.cli.output import Column, Row, print_message, print_record, print_rows
+from peercron.cli.output import Column, R, Row, print_message, print_record, print_rows, printed_rows
 from peercron.cli.route_paths import resource_path
 
 
-def table_group(word: str, help_text: str, columns: Sequence[Column]) -> click.Group:
+def table_group(word: str, help_text: str, columns: Sequence[Column[R]]) -> click.Group:
     """Return a command group with `list` and `rm`. The caller adds `set`.
 
     `word` names the kind of row, like "pool". It is also the name of the group.
     """
     group = click.Group(word, help=help_text)
-    name = Column(word.upper(), lambda row: str(row["name"]))
+    name: Column[R] = Column(word.upper(), lambda row: str(row["name"]))
 
     @group.command("list", help=f"List all {word}s.")
     @common()
@@ -32,9 +32,10 @@ def table_group(word: str, help_text: str, columns: Sequence[Column]) -> click.G
     @common()
     def rm(names: tuple[str, ...]) -> None:
         options = options_of()
-        for each in names:
-            options.connection().request("DELETE", resource_path(f"{word}s", each))
-            print_message(options, f'{word} "{each}" deleted')
+        with printed_rows(options, name="deleted") as deleted:
+            for each in names:
+                deleted.append(options.connection().request("DELETE", resource_path(f"{word}s", each)).json)
+                print_message(options, f'{word} "{each}" deleted')
 
     return group
 

@@ -14,6 +14,9 @@ from peercron.client.default_addresses import HTTP_PORT, default_addresses
 from peercron.text.decoding import TextError, decode_text
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from peercron.api.endpoint import Endpoint, In, Out
     from peercron.client import Connection
 
 #: The longest duration that an option accepts. A limit is needed because sockets reject timeouts of 300 years or more.
@@ -79,6 +82,16 @@ class Options:
         """Return the JSON of the response to a GET. Parameters that are None are left out."""
         given = {name: value for name, value in params.items() if value is not None}
         return self.connection().request("GET", path, params=self.read_params | given).json
+
+    def call(self, endpoint: Endpoint[In, Out], given: In, path: Mapping[str, str] | None = None, **more: Any) -> Out:
+        """Return the response to a write. `path` has the parameters of the path.
+
+        Importing `peercron.api` takes tens of milliseconds. So a command imports it inside its function, and a command
+        that only reads uses `get`, and imports the type of the response only for type checking.
+        """
+        from peercron.client.endpoints import call_blocking
+
+        return call_blocking(self.connection(), endpoint, given, path, **more)
 
     def post(self, path: str, body: Any = None, **params: Any) -> Any:
         """Return the JSON of the response to a POST."""

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from itertools import chain
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 import click
 
@@ -20,16 +20,22 @@ from peercron.cli.options import Options
 from peercron.text.control_characters import printable
 
 Row = Mapping[str, Any]
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar as DefaultTypeVar
+
+    R = DefaultTypeVar("R", bound=Mapping[str, object], default=Row)
+else:
+    R = TypeVar("R", bound=Mapping[str, object])
 #: The smallest width to which a column is cut, in characters.
 NARROWEST: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Column:
+class Column(Generic[R]):
     """A column of a table: its title, and a function that returns a row's text. `wide`: shown only with -o wide."""
 
     title: str
-    text: Callable[[Row], str]
+    text: Callable[[R], str]
     wide: bool = False
 
 
@@ -38,13 +44,13 @@ def print_line(text: str, *, err: bool = False) -> None:
     click.echo(printable(text), err=err)
 
 
-def print_rows(options: Options, rows: Sequence[Row], columns: Sequence[Column], name: str = "name") -> None:
+def print_rows(options: Options, rows: Sequence[R], columns: Sequence[Column[R]], name: str = "name") -> None:
     """Print rows in the chosen format. `name` is the key that -o name prints."""
     print_pages(options, (rows,), columns, name)
 
 
 def print_pages(
-    options: Options, pages: Iterable[Sequence[Row]], columns: Sequence[Column], name: str = "name"
+    options: Options, pages: Iterable[Sequence[R]], columns: Sequence[Column[R]], name: str = "name"
 ) -> None:
     """Print rows that arrive page by page. Each page is printed as soon as it arrives.
 
@@ -65,6 +71,20 @@ def print_pages(
                 table = TablePrinter([column.title for column in shown], options)
                 for rows in pages:
                     table.print([[column.text(row) for column in shown] for row in rows])
+
+
+@contextmanager
+def printed_rows(options: Options, name: str = "name") -> Iterator[list[Row]]:
+    """Collect the results of a command that changes several things, and print them in a format for programs.
+
+    If one change fails, the results of the earlier ones are printed before the error.
+    """
+    rows: list[Row] = []
+    try:
+        yield rows
+    finally:
+        if rows and options.output not in ("table", "wide"):
+            print_rows(options, rows, (), name)
 
 
 class _PagerInput(io.TextIOWrapper):

@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
@@ -14,9 +14,12 @@ from peercron.cli.completion import named
 from peercron.cli.errors import conflict_advice
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import Column, Row, format_instant, print_message, print_record, print_rows
-from peercron.cli.route_paths import resource_path
+from peercron.client.request_encoding import checked_name
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope
 from peercron.errors import OutcomeUnknown, PeercronError
+
+if TYPE_CHECKING:
+    from peercron.api.tokens import TokenList, TokenView
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
@@ -81,20 +84,21 @@ def create(
     The first token must have the scope admin. Once it exists, requests need a token. The token is generated locally:
     the cluster receives and stores only its digest.
     """
+    from peercron.api import tokens as api
     from peercron.api.credentials import digest_of, fresh_token
+    from peercron.api.endpoint import NoQuery
 
     options, secret = _with_root_access(options_of(), secret_file, cluster), fresh_token()
-    connection = options.connection()
-    is_first = not connection.request("GET", "/v1/tokens").json["tokens"]
+    caller, is_first = options, not options.call(api.LIST, NoQuery())["tokens"]
     if is_first and secret_file is None:
         # Without --secret-file, the request that creates the first token must authenticate with that new token. This
         # proves to the cluster that the caller has the token.
-        connection = replace(options, token=secret).connection()
-    body = {"name": name, "scopes": list(scopes), "expires": expires, "digest": digest_of(secret).hex()}
+        caller = replace(options, token=secret)
+    body = api.NewTokenBody(name, [Scope(scope) for scope in scopes], expires, digest_of(secret).hex())
     advice = f"choose another name, or revoke the old token: peercron token revoke {name}"
     try:
         with _written_to(out, secret), conflict_advice(advice):
-            row = connection.request("POST", "/v1/tokens", body).json
+            row = caller.call(api.CREATE, body)
     except (OutcomeUnknown, KeyboardInterrupt):
         if not out:  # print the token all the same: the cluster may have stored it, and may now require it
             _print_token(options, {"name": name}, secret)
@@ -120,14 +124,14 @@ def _print_token(options: Options, row: Row, secret: str) -> None:
 def list_tokens(secret_file: str | None, cluster: str) -> None:
     """List all tokens with their scopes and expiry."""
     options = _with_root_access(options_of(), secret_file, cluster)
-    rows = options.get("/v1/tokens")["tokens"]
-    columns = (
-        Column("TOKEN", lambda row: str(row["name"])),
+    listed: TokenList = options.get("/v1/tokens")
+    columns: tuple[Column[TokenView], ...] = (
+        Column("TOKEN", lambda row: row["name"]),
         Column("SCOPES", lambda row: ",".join(row["scopes"])),
         Column("CREATED", lambda row: format_instant(row["created_at"], options)),
         Column("EXPIRES", lambda row: _expiry(row, options)),
     )
-    print_rows(options, rows, columns)
+    print_rows(options, listed["tokens"], columns)
 
 
 @token.command()
@@ -142,14 +146,15 @@ def list_tokens(secret_file: str | None, cluster: str) -> None:
 @common()
 def revoke(name: str, open_: bool, secret_file: str | None, cluster: str) -> None:
     """Revoke a token. Nodes that lag behind the leader may accept the token for a little longer."""
+    from peercron.api import tokens as api
+
     options = _with_root_access(options_of(), secret_file, cluster)
     advice = (
         "first create another admin token: `peercron token create NAME --scope admin`; if this is the only token, you "
         "can give --open instead"
     )
     with conflict_advice(advice):
-        params = {"open": 1} if open_ else {}
-        answer = options.connection().request("DELETE", resource_path("tokens", name), params=params).json
+        answer = options.call(api.REVOKE, api.RevokeQuery(open=open_), {"name": checked_name("token", name)})
     if not options.for_people:
         print_record(options, answer, (), name="revoked")
     warning = "; it was the last one: anyone who can reach a node has full access now" if answer["open"] else ""
@@ -180,7 +185,7 @@ def _written_to(out: str | None, secret: str) -> Iterator[None]:
         raise
 
 
-def _explain(row: Row, *, is_first: bool) -> None:
+def _explain(row: TokenView, *, is_first: bool) -> None:
     until = f" until {row['expires_at']}" if row["expires_at"] else ""
     click.echo(f"token {row['name']}: {', '.join(row['scopes'])}{until}; it cannot be shown again", err=True)
     click.echo("  pass it with --token-file FILE, PEERCRON_TOKEN_FILE or PEERCRON_TOKEN", err=True)
@@ -188,7 +193,7 @@ def _explain(row: Row, *, is_first: bool) -> None:
         click.echo("  this is the first token: from now on, requests need one", err=True)
 
 
-def _expiry(row: Row, options: Options) -> str:
+def _expiry(row: TokenView, options: Options) -> str:
     expiry = format_instant(row["expires_at"], options) if row["expires_at"] else "never"
     return f"expired {expiry}" if row["expired"] else expiry
 

@@ -176,9 +176,14 @@ def resource_path(kind: str, name: str, action: str = "") -> str:
     >>> resource_path("jobs", "ops/beat", ":run")
     '/v1/jobs/ops%2Fbeat:run'
     """
+    return f"/v1/{kind}/{quote(checked_name(kind.removesuffix('s'), name), safe='')}{action}"
+
+
+def checked_name(what: str, name: str) -> str:
+    """Return the name. Raises ConfigError if it is empty, or its namespace is. `what` is a word like "job"."""
     if not all(name.split("/")):
-        raise _empty_name(kind.removesuffix("s"), name)
-    return f"/v1/{kind}/{quote(name, safe='')}{action}"
+        raise _empty_name(what, name)
+    return name
 
 
 def _split(what: str, name: str, separator: str) -> tuple[str, str]:
@@ -191,10 +196,10 @@ def _split(what: str, name: str, separator: str) -> tuple[str, str]:
 
 def _two_part_path(kind: str, parts: tuple[str, str], action: str) -> str:
     namespace, name = parts
-    return f"/v1/{kind}/{_quoted(namespace)}/{_quoted(name)}{action}"
+    return f"/v1/{kind}/{quoted(namespace)}/{quoted(name)}{action}"
 
 
-def _quoted(part: str) -> str:
+def quoted(part: str) -> str:
     """Return a part of a path, quoted if necessary. Plain names are returned at once, because `quote` is slow."""
     return part if PLAIN_NAME.fullmatch(part) else quote(part, safe="")
 

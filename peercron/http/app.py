@@ -1,9 +1,8 @@
-"""The HTTP application: the table of routes, the middlewares around them, and the server."""
+"""The HTTP application: the routes, the middlewares around them, and the server."""
 
 from __future__ import annotations
 
 from collections import Counter
-from types import ModuleType
 
 from aiohttp import web
 
@@ -30,42 +29,7 @@ from peercron.http.interfaces import (
 from peercron.http.origin_and_host_checks import reject_cross_origin
 from peercron.http.request_parameters import Handler, Route, allows_stale, check_names
 from peercron.http.response import LAST_CHANGES, LastChanges, add_headers
-from peercron.http.routes import (
-    alerts,
-    backfills,
-    batches,
-    calendars,
-    client_sessions,
-    cluster_overview,
-    dashboard,
-    doctor,
-    events,
-    explain_slot,
-    external_triggers,
-    flows,
-    health_checks,
-    history,
-    job_summaries,
-    jobs,
-    jobs_toml,
-    locks,
-    log_search,
-    members,
-    metrics,
-    module_reload,
-    openapi,
-    output_copies,
-    pools,
-    queues,
-    runs,
-    shared_state,
-    slots_per_minute,
-    snapshots,
-    status,
-    tokens,
-    websocket_requests,
-    weekly_statistics,
-)
+from peercron.http.route_table import ROUTES
 from peercron.http.routes.cluster_overview import NEXT_SLOTS, NextSlots
 from peercron.http.routes.dashboard import DASHBOARD_FILES, DashboardFiles
 from peercron.http.routes.metrics import METRICS_REGISTRY, MetricsRegistry, count_requests
@@ -81,45 +45,6 @@ from peercron.node.port import NodePort
 from peercron.node.queue_waiters import WaitersByQueue
 from peercron.node.shared_state_feed import StateFeed
 
-#: Each module has a table ROUTES. The order matters only among routes with the same fixed path prefix: there, the first
-#: matching route handles the request.
-ROUTE_MODULES: tuple[ModuleType, ...] = (
-    status,
-    members,
-    module_reload,
-    jobs,
-    runs,
-    output_copies,
-    log_search,
-    alerts,
-    flows,
-    history,
-    weekly_statistics,
-    explain_slot,
-    jobs_toml,
-    health_checks,
-    external_triggers,
-    shared_state,
-    queues,
-    locks,
-    client_sessions,
-    batches,
-    websocket_requests,
-    snapshots,
-    pools,
-    calendars,
-    backfills,
-    events,
-    metrics,
-    doctor,
-    cluster_overview,
-    job_summaries,
-    slots_per_minute,
-    tokens,
-    openapi,
-    dashboard,
-)
-ROUTES: tuple[Route, ...] = tuple(route for module in ROUTE_MODULES for route in module.ROUTES)
 BODY_BYTES_MAX = 1024 * 1024
 #: A JSON response to a GET request is compressed from this size on, if the client accepts compression.
 COMPRESSED_BYTES_MIN = 4 * 1024

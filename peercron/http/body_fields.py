@@ -9,6 +9,7 @@ import msgspec
 from aiohttp import web
 
 from peercron.api.field_types import JSON_INTEGER_MAX
+from peercron.api.field_types import as_integer as as_integer
 from peercron.config.fields import nearest
 from peercron.errors import ConfigError, Problem
 from peercron.http.errors import BadRequest
@@ -97,11 +98,6 @@ class BodyFields:
         """Raise ConfigError if there were problems. The error lists all of them."""
         if self._problems:
             raise ConfigError(self._problems)
-
-
-def as_integer(value: Any) -> Any:
-    """Convert a float like 3.0 to an int. Return any other value unchanged."""
-    return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
 async def read_fields(request: web.Request, *known: str) -> BodyFields:

@@ -8,10 +8,12 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
+from typing import Any
 from unicodedata import normalize
 
 from aiohttp import web
 
+from peercron.api.endpoint import Endpoint
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.tokens import Scope
@@ -47,6 +49,7 @@ class Route:
     handler: Handler
     scope: Scope | None
     parameters: frozenset[str] = frozenset()
+    endpoint: Endpoint[Any, Any] | None = None
 
 
 async def fresh_state(request: web.Request) -> ClusterState:

@@ -16,7 +16,7 @@ from peercron.http import body_fields
 from peercron.http.app import ROUTES
 from peercron.http.openapi.document import key_of
 from peercron.http.openapi.operation import JSON
-from peercron.http.openapi.tags import OPERATIONS
+from peercron.http.openapi.tags import TAG_OF
 from peercron.http.routes.jobs import VIEW_FIELDS
 from peercron.jobspec import schema as tables
 from tests.http.conftest import Site
@@ -33,10 +33,11 @@ def operations() -> list[tuple[str, dict[str, Any]]]:
 
 
 def test_exactly_the_existing_routes_are_described() -> None:
-    """A new route needs an Operation in the module of its subject in http/openapi/."""
-    routes = [key_of(route) for route in ROUTES]
-    assert [key for key in routes if key not in OPERATIONS] == []
-    assert sorted(key for key, _ in operations()) == sorted(OPERATIONS) == sorted(routes)
+    assert sorted(key for key, _ in operations()) == sorted(key_of(route) for route in ROUTES)
+
+
+def test_every_declared_endpoint_has_one_handler() -> None:
+    assert sorted(route.endpoint.id for route in ROUTES if route.endpoint) == sorted(each.id for each in TAG_OF)
 
 
 def test_the_document_is_valid_openapi() -> None:

@@ -208,7 +208,7 @@ def http() -> Iterator[str]:
     for tag in dict.fromkeys(TAG_OF.values()):
         yield f"### Routes: {tag}\n"
         rows = []
-        for key in (key for key in operations if TAG_OF[key] == tag):
+        for key in (key for key in operations if tag in operations[key]["tags"]):
             query = [each["name"] for each in operations[key].get("parameters", ()) if each.get("in") == "query"]
             rows.append((code(key), _scope(operations[key]), code(*query) if query else "", operations[key]["summary"]))
         yield table(("request", "scope", "query", "meaning"), rows)

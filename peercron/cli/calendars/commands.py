@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from typing import IO
+from typing import IO, TYPE_CHECKING
 
 import click
 
 from peercron.cli.completion import named
-from peercron.cli.named_row_commands import put_row, table_group
-from peercron.cli.options import common
-from peercron.cli.output import Column
+from peercron.cli.named_row_commands import table_group
+from peercron.cli.options import common, options_of
+from peercron.cli.output import Column, print_record
+from peercron.client.request_encoding import checked_name
 from peercron.units import counted
+
+if TYPE_CHECKING:
+    from peercron.api.pools_and_calendars import Calendar
 
 #: `calendar list` shows at most this many rules of a calendar.
 DAYS_SHOWN = 6
@@ -20,14 +24,15 @@ def _first_days(days: list[str]) -> str:
     return " ".join(days[:DAYS_SHOWN]) + (" …" if len(days) > DAYS_SHOWN else "")
 
 
+_COLUMNS: tuple[Column[Calendar], ...] = (
+    Column("RULES", lambda row: str(len(row["days"]))),
+    Column("DAYS", lambda row: _first_days(row["days"])),
+)
 calendar = table_group(
     "calendar",
     'Manage calendars. A job with calendar = {include = ["workdays"], exclude = ["holidays"]} runs only on days that '
     'are in the calendar "workdays" and not in the calendar "holidays".',
-    (
-        Column("RULES", lambda row: str(len(row["days"]))),
-        Column("DAYS", lambda row: _first_days(row["days"])),
-    ),
+    _COLUMNS,
 )
 
 
@@ -47,11 +52,9 @@ Text after # is ignored. So is a name next to a date, as in 2026-12-25;Christmas
 @common()
 def set_calendar(name: str, file: IO[bytes]) -> None:
     """Create or replace a calendar. The days come from FILE, or from standard input if FILE is -."""
+    from peercron.api import pools_and_calendars as api
     from peercron.cli.calendars.files import parse_rules
 
-    put_row(
-        "calendar",
-        name,
-        {"days": parse_rules(file.read(), getattr(file, "name", "-"))},
-        lambda row: counted(len(row["days"]), "rule"),
-    )
+    options, body = options_of(), api.CalendarBody(parse_rules(file.read(), getattr(file, "name", "-")))
+    row = options.call(api.PUT_CALENDAR, body, {"name": checked_name("calendar", name)})
+    print_record(options, row, [("calendar", f"{name}: {counted(len(row['days']), 'rule')}")])

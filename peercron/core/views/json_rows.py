@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, overload
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import ALONE
@@ -26,6 +26,10 @@ from peercron.core.reasons.outcomes import outcome_code
 _EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001
 
 
+@overload
+def instant(at_ms: int) -> str: ...
+@overload
+def instant(at_ms: int | None) -> str | None: ...
 def instant(at_ms: int | None) -> str | None:
     """Return the time as RFC 3339 in UTC, with milliseconds.
 

@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import inspect
-import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Any, Final
+from types import UnionType
+from typing import Any, Final, Union, get_args, get_origin
 
 import msgspec
 
+from peercron.api.endpoint import PATH_PARAMETER, NoFields
+from peercron.api.field_types import Query
+from peercron.api.parameters import ReadQuery
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope
 from peercron.http.auth import RUN_SCOPES
 from peercron.http.openapi import parameters, tags
+from peercron.http.openapi.docstrings import field_descriptions, sentences
 from peercron.http.openapi.errors import STATUSES, Problem, refusals_of, response_of
 from peercron.http.openapi.operation import JSON, Content, Operation, content_of
+from peercron.http.openapi.queries import query_schemas
 from peercron.http.request_parameters import Handler, Route
 from peercron.version import __version__
 
@@ -39,12 +44,6 @@ _MORE_HEADERS: Final = {
 }
 #: Status of an error response -> its additional header.
 _ERROR_HEADERS: Final = {401: "WWW-Authenticate", 429: "Retry-After", 503: "Retry-After"}
-#: A parameter in a path: {name} or {name:pattern}. The pattern may contain braces.
-_PATH_PARAMETER: Final = re.compile(r"\{(\w+)(?::((?:[^{}]|\{[^{}]*\})+))?\}")
-#: Matches the description of one field in a docstring, such as "ttl: lifetime".
-_FIELD: Final = re.compile(r"(\w+): (.+)")
-#: The line break and the indentation between two lines that describe the same field.
-_CONTINUED: Final = re.compile(r"\n +")
 
 Schema = dict[str, Any]
 
@@ -81,19 +80,12 @@ def template(path: str) -> tuple[str, dict[str, str]]:
     >>> template("/v1/clients/{id:[0-9]{1,15}}:renew")
     ('/v1/clients/{id}:renew', {'id': '[0-9]{1,15}'})
     """
-    return _PATH_PARAMETER.sub(r"{\1}", path), {name: pattern or "" for name, pattern in _PATH_PARAMETER.findall(path)}
+    return PATH_PARAMETER.sub(r"{\1}", path), {name: pattern or "" for name, pattern in PATH_PARAMETER.findall(path)}
 
 
 def key_of(route: Route) -> str:
     """Return the key of a route in `OPERATIONS`."""
     return f"{route.method} {template(route.path)[0]}"
-
-
-def _sentences(doc: str) -> tuple[str, str]:
-    """Return the first sentence of a docstring, and the rest."""
-    first, *rest = inspect.cleandoc(doc).split("\n\n")
-    head, _, tail = " ".join(first.split()).partition(". ")
-    return head.removesuffix("."), "\n\n".join(filter(None, [tail, *rest]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +102,11 @@ class _DocumentWriter:
         schemas, parts = msgspec.json.schema_components(
             types, schema_hook=_anything, ref_template="#/components/schemas/{name}"
         )
+        for part in parts.values():
+            if "properties" in part:  # a TypedDict cannot say this itself
+                part.setdefault("additionalProperties", False)
+        for name in ("BatchedResponse", "EventView"):
+            del parts[name]["additionalProperties"]
         for name, refine in tags.REFINED.items():
             refine(parts[name])
         return cls(
@@ -120,7 +117,8 @@ class _DocumentWriter:
 
     def paths(self) -> dict[str, Schema]:
         found: dict[str, Schema] = {}
-        for route in self.routes:
+        places = {endpoint: place for place, endpoint in enumerate(tags.TAG_OF)}
+        for route in sorted(self.routes, key=lambda route: places[route.endpoint] if route.endpoint else -1):
             path, patterns = template(route.path)
             found.setdefault(path, {})[route.method.lower()] = self._operation(route, patterns)
         return found
@@ -144,9 +142,9 @@ class _DocumentWriter:
 
     def _operation(self, route: Route, patterns: Mapping[str, str]) -> Schema:
         operation = _operation(route)
-        summary, description = _sentences(operation.summary or _doc(route.handler))
+        summary, description = sentences(operation.summary or _doc(route.handler))
         entry: Schema = {"operationId": operation.id, "summary": summary, "description": description}
-        entry["tags"] = [tags.TAG_OF[key_of(route)]]
+        entry["tags"] = [tags.TAG_OF[route.endpoint] if route.endpoint else tags.OLD_TAG_OF[key_of(route)]]
         entry["parameters"] = [*_parameters(route, patterns, operation)]
         if operation.body is not None:
             body = content_of(operation.body)
@@ -169,8 +167,8 @@ class _DocumentWriter:
     def _schema(self, json_type: Any) -> Schema:
         if isinstance(json_type, Mapping):
             return dict(json_type)
-        if isinstance(json_type, tuple):
-            return {"anyOf": [self._schema(each) for each in json_type]}
+        if len(alternatives := _alternatives(json_type)) > 1:
+            return {"anyOf": [self._schema(each) for each in alternatives]}
         return self.schemas[json_type]
 
     def _response(self, status: int, content: Content) -> Schema:
@@ -204,7 +202,33 @@ def _security(route: Route, operation: Operation) -> Iterator[Schema]:
 
 
 def _operation(route: Route) -> Operation:
-    return tags.OPERATIONS[key_of(route)]
+    endpoint = route.endpoint
+    if endpoint is None:
+        return tags.OPERATIONS[key_of(route)]
+    takes, body = endpoint.takes, endpoint.body
+    query = {name: schema for name, schema in query_schemas(ReadQuery).items() if name in endpoint.reads.value}
+    if issubclass(takes, Query):
+        query |= query_schemas(takes)
+    elif takes is not NoFields:
+        body = Content(takes, example=endpoint.example, required=any(f.required for f in msgspec.structs.fields(takes)))
+    return Operation(
+        endpoint.id,
+        endpoint.responses or {endpoint.status: endpoint.returns},
+        body,
+        endpoint.headers,
+        endpoint.path_parameters,
+        frozenset(endpoint.extra_errors),
+        frozenset(endpoint.missing_errors),
+        endpoint.of_run,
+        query=query,
+    )
+
+
+def _alternatives(json_type: Any) -> tuple[Any, ...]:
+    """Return the types of a union. msgspec itself cannot describe a union of several objects."""
+    if isinstance(json_type, tuple):
+        return json_type
+    return get_args(json_type) if get_origin(json_type) in (Union, UnionType) else (json_type,)
 
 
 def _doc(handler: Handler) -> str:
@@ -217,7 +241,7 @@ def _types(operation: Operation) -> Iterator[Any]:
         yield from content.embedded
         for json_type in content.types.values():
             if not isinstance(json_type, Mapping):
-                yield from json_type if isinstance(json_type, tuple) else (json_type,)
+                yield from _alternatives(json_type)
 
 
 def _anything(kind: Any) -> Schema:
@@ -233,10 +257,11 @@ def _anything(kind: Any) -> Schema:
 def _with_field_descriptions(part: Schema) -> Schema:
     """Return the schema with each `field: text` line moved from the object's description to that field's schema."""
     properties = part.get("properties", {})
-    head, _, lines = part.get("description", "").partition("\n\n")
-    for line in _CONTINUED.sub(" ", lines).splitlines():
-        if (found := _FIELD.fullmatch(line)) and found[1] in properties:
-            properties[found[1]] = properties[found[1]] | {"description": found[2]}
+    doc = part.get("description", "")
+    for name, text in field_descriptions(doc).items():
+        if name in properties:
+            properties[name] = properties[name] | {"description": text}
+    head = doc.partition("\n\n")[0]
     return part | {"description": " ".join(head.split())}
 
 
@@ -251,12 +276,15 @@ def _parameters(route: Route, patterns: Mapping[str, str], operation: Operation)
             schema = {**schema, "pattern": f"^{pattern}$"}
         yield _parameter(name, "path", schema) | {"required": True}
     for name in sorted(route.parameters):
-        yield _parameter(name, "query", operation.parameters.get(name) or parameters.QUERY[name])
+        yield _parameter(
+            name, "query", operation.query.get(name) or operation.parameters.get(name) or parameters.QUERY[name]
+        )
     writes = parameters.WRITE_HEADERS if route.method != "GET" else ()
     for name in (*operation.headers, *writes):
         yield {"$ref": f"#/components/parameters/{name}"}
 
 
 def _parameter(name: str, place: str, schema: Mapping[str, Any]) -> Schema:
-    rules = {key: value for key, value in schema.items() if key not in ("name", "description")}
-    return {"name": name, "in": place, "description": schema["description"], "schema": rules}
+    rules = {key: value for key, value in schema.items() if key not in ("name", "description", "required")}
+    required = {"required": True} if schema.get("required") else {}
+    return {"name": name, "in": place, "description": schema["description"], "schema": rules} | required

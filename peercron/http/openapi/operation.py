@@ -7,41 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any
 
-JSON: Final = "application/json"
-#: Schema of text.
-TEXT: Final[Mapping[str, Any]] = {"type": "string"}
-#: Schema of any JSON, or of bytes. OpenAPI describes both by an empty schema.
-ANYTHING: Final[Mapping[str, Any]] = {}
-
-
-@dataclass(frozen=True, slots=True)
-class Content:
-    """The content of a request or a response.
-
-    Args:
-        of: type of the JSON, a tuple of alternatives, or a schema. None: there is no content, or `kinds` describes it.
-        headers: response headers, besides those of every response.
-        kinds: media type -> type or schema, for content that is not only JSON.
-        description: description of a response, if its status does not say enough.
-        embedded: types of the JSON items in a stream (JSON lines or server-sent events).
-        example: an example of the JSON.
-        required: whether a request needs this content.
-    """
-
-    of: Any = None
-    headers: tuple[str, ...] = ()
-    kinds: Mapping[str, Any] = field(default_factory=dict)
-    description: str = ""
-    embedded: tuple[type, ...] = ()
-    example: Any = None
-    required: bool = True
-
-    @property
-    def types(self) -> Mapping[str, Any]:
-        """Media type -> type or schema."""
-        return self.kinds or ({JSON: self.of} if self.of is not None else {})
+from peercron.api.endpoint import ANYTHING as ANYTHING
+from peercron.api.endpoint import JSON as JSON
+from peercron.api.endpoint import TEXT as TEXT
+from peercron.api.endpoint import Content as Content
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +41,7 @@ class Operation:
     missing_errors: frozenset[int] = frozenset()
     of_run: bool | None = None
     summary: str = ""
+    query: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
 
     @property
     def contents(self) -> Mapping[int, Content]:

@@ -6,9 +6,11 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any, Final
 
-from peercron.api.field_types import DURATION, JOB_NAME, NAME
+from peercron.api.field_types import DURATION
 from peercron.api.field_types import INSTANT as AN_INSTANT
-from peercron.core.limits import KEY_BYTES_MAX
+from peercron.api.parameters import OF_JOB as OF_JOB
+from peercron.api.parameters import PATH as PATH
+from peercron.api.parameters import text as text
 from peercron.http.commit import IDEMPOTENCY_KEY_MAX
 
 Schema = dict[str, Any]
@@ -20,10 +22,6 @@ def integer(description: str, *, low: int = 0, high: int = 10**15, default: int 
     return schema if default is None else schema | {"default": default}
 
 
-def text(description: str, **more: Any) -> Schema:
-    return {"type": "string", "description": description} | more
-
-
 def choice(description: str, *of: str, default: str) -> Schema:
     return text(description, enum=list(of), default=default)
 
@@ -33,22 +31,8 @@ def flag(description: str) -> Schema:
     return text(description, enum=["1", "0", "true", "false", ""], default="0")
 
 
-#: Name of a job in a path.
-OF_JOB: Final = text(
-    "a job as namespace/name, with the slash sent as %2F; in the namespace `default`, the name alone is enough",
-    pattern=f"^({NAME}/)?{JOB_NAME}$",
-)
 INSTANT: Final = text("an RFC 3339 instant, or milliseconds since 1970", pattern=f"^([0-9]{{1,15}}|{AN_INSTANT})$")
 
-PATH: Final[Mapping[str, Schema]] = MappingProxyType(
-    {
-        "namespace": text("a namespace", pattern=f"^{NAME}$"),
-        "name": text("a name", pattern=f"^{NAME}$"),
-        "key": text("a key; a slash may be sent as / or as %2F", minLength=1, maxLength=KEY_BYTES_MAX),
-        "file": text("a file of the dashboard"),
-        "id": text("id of a run; its slash may be sent as / or as %2F", minLength=1),
-    }
-)
 QUERY: Final[Mapping[str, Schema]] = MappingProxyType(
     {
         "consistency": choice(

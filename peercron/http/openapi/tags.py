@@ -1,68 +1,60 @@
-"""Tags of the OpenAPI document. Each tag is a subject; one module describes the routes of this subject."""
+"""Tags of the OpenAPI document. Each module of `peercron.api` that declares routes is one tag."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from importlib import import_module
+from pkgutil import iter_modules
 from types import ModuleType
 from typing import Any, Final
 
-from peercron.http.openapi import (
-    alerts,
-    batches,
-    client_sessions,
-    cluster,
-    cluster_overview,
-    dashboard,
-    events,
-    external_triggers,
-    flows,
-    health_checks,
-    history,
-    job_schemas,
-    jobs,
-    jobs_toml,
-    locks,
-    members,
-    module_reload,
-    pools_and_calendars,
-    queues,
-    runs,
-    shared_state,
-    tokens,
-)
+from peercron import api
+from peercron.api.endpoint import Endpoint
+from peercron.http import openapi
+from peercron.http.openapi import job_schemas
 from peercron.http.openapi.operation import Operation
 
-#: Tag -> the module that describes its routes. The module's docstring describes the tag.
-_MODULES: Final[Mapping[str, ModuleType]] = {
-    "jobs": jobs,
-    "runs": runs,
-    "flows": flows,
-    "history": history,
-    "alerts": alerts,
-    "health": health_checks,
-    "job files": jobs_toml,
-    "triggers": external_triggers,
-    "pools and calendars": pools_and_calendars,
-    "locks": locks,
-    "queues": queues,
-    "state": shared_state,
-    "clients": client_sessions,
-    "batches": batches,
-    "members": members,
-    "modules": module_reload,
-    "cluster": cluster,
-    "overview": cluster_overview,
-    "events": events,
-    "tokens": tokens,
-    "dashboard": dashboard,
+_MODULES: Final = [import_module(f"{api.__name__}.{found.name}") for found in iter_modules(api.__path__)]
+
+
+def _tag(module: ModuleType) -> str:
+    """Return the module's `TAG`, or else its name."""
+    return getattr(module, "TAG", module.__name__.rpartition(".")[2].replace("_", " "))
+
+
+def _endpoints(module: ModuleType) -> list[Endpoint[Any, Any]]:
+    return [each for each in vars(module).values() if isinstance(each, Endpoint)]
+
+
+_OLD_TAGS = {
+    "health_checks": "health",
+    "jobs_toml": "job files",
+    "external_triggers": "triggers",
+    "shared_state": "state",
+    "client_sessions": "clients",
+    "module_reload": "modules",
+    "cluster_overview": "overview",
 }
-#: The descriptions of all routes. A key is a method and a path, such as "GET /v1/jobs/{name}".
+_OLD = {
+    _OLD_TAGS.get(found.name, found.name.replace("_", " ")): module
+    for found in iter_modules(openapi.__path__)
+    if found.name not in ("document", "tags", "slice_mode")
+    and hasattr(module := import_module(f"{openapi.__name__}.{found.name}"), "OPERATIONS")
+}
 OPERATIONS: Final[Mapping[str, Operation]] = {
-    key: operation for module in _MODULES.values() for key, operation in module.OPERATIONS.items()
+    key: each for module in _OLD.values() for key, each in module.OPERATIONS.items()
 }
-#: Method and path of a route -> its tag.
-TAG_OF: Final = {key: tag for tag, module in _MODULES.items() for key in module.OPERATIONS}
-#: Tag -> its description.
-TAGS: Final = {tag: module.__doc__ or "" for tag, module in _MODULES.items()}
+OLD_TAG_OF: Final = {key: tag for tag, module in _OLD.items() for key in module.OPERATIONS}
+
+#: Every declared endpoint -> its tag, in the order of their declarations.
+TAG_OF: Final = {endpoint: _tag(module) for module in _MODULES for endpoint in _endpoints(module)}
+#: Tag -> its description: the docstring of its module.
+TAGS: Final = {tag: module.__doc__ or "" for tag, module in _OLD.items()} | {
+    _tag(module): module.__doc__ or "" for module in _MODULES if _endpoints(module)
+}
 #: Name of a type -> function that extends the type's schema with rules that Python annotations cannot express.
-REFINED: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {**job_schemas.REFINED, **queues.REFINED}
+REFINED: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {
+    name: refine
+    for module in (job_schemas, *_OLD.values(), *_MODULES)
+    for name, refine in getattr(module, "REFINED", {}).items()
+}

@@ -5,30 +5,51 @@ A day is written 2026-12-25, 2026-12-24..2027-01-01 (a range), 12-25 (every year
 
 from __future__ import annotations
 
-from typing import Any
+from aiohttp import web
 
+from peercron.api import pools_and_calendars as api
+from peercron.api.endpoint import NoQuery
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import DeleteCalendar, SetCalendar
-from peercron.http.routes.named_row_routes import NamedTable
+from peercron.errors import Refused
+from peercron.http.commit import commit
+from peercron.http.endpoints import serves
+from peercron.http.interfaces import node_of
+from peercron.http.request_parameters import fresh_state
 
 
-def calendar_view(state: ClusterState, name: str) -> dict[str, Any]:
+def calendar_view(state: ClusterState, name: str) -> api.Calendar:
     """Return the JSON of a calendar, with its days as they were written."""
     return {"name": name, "days": list(state.calendars[name])}
 
 
-def _is_list_of_texts(value: Any) -> bool:
-    return isinstance(value, list) and all(isinstance(day, str) for day in value)
+@serves(api.LIST_CALENDARS)
+async def list_calendars(request: web.Request, _: NoQuery) -> api.CalendarList:
+    """List the calendars in order of name."""
+    state = await fresh_state(request)
+    return {"calendars": [calendar_view(state, name) for name in sorted(state.calendars)]}
 
 
-CALENDARS = NamedTable(
-    kind="calendar",
-    rows=lambda state: state.calendars,
-    view=calendar_view,
-    field="days",
-    is_valid=_is_list_of_texts,
-    must_be='a list of days, such as ["2026-12-25", "12-31", "sat"]',
-    put=lambda name, days: SetCalendar(name, tuple(days)),
-    delete=DeleteCalendar,
-)
-ROUTES = tuple(CALENDARS.routes())
+@serves(api.GET_CALENDAR)
+async def get_calendar(request: web.Request, _: NoQuery) -> api.Calendar:
+    """Read a calendar."""
+    state, name = await fresh_state(request), request.match_info["name"]
+    if name not in state.calendars:
+        raise Refused("not_found", f"calendar {name} does not exist", state.index)
+    return calendar_view(state, name)
+
+
+@serves(api.PUT_CALENDAR)
+async def put_calendar(request: web.Request, body: api.CalendarBody) -> api.Calendar:
+    """Create a calendar or replace its days."""
+    name = request.match_info["name"]
+    await commit(request, SetCalendar(name, tuple(body.days)))
+    return calendar_view(node_of(request).state, name)
+
+
+@serves(api.DELETE_CALENDAR)
+async def delete_calendar(request: web.Request, _: NoQuery) -> api.RowDeleted:
+    """Delete a calendar. Refused while a job uses it."""
+    name = request.match_info["name"]
+    await commit(request, DeleteCalendar(name))
+    return {"deleted": name}

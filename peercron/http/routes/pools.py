@@ -2,33 +2,53 @@
 
 from __future__ import annotations
 
-from typing import Any
+from aiohttp import web
 
+from peercron.api import pools_and_calendars as api
+from peercron.api.endpoint import NoQuery
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import DeletePool, SetPool
-from peercron.core.limits import POOL_SIZE_MAX
 from peercron.core.queries.capacity import pool_use
-from peercron.http.routes.named_row_routes import NamedTable
+from peercron.errors import Refused
+from peercron.http.commit import commit
+from peercron.http.endpoints import serves
+from peercron.http.interfaces import node_of
+from peercron.http.request_parameters import fresh_state
 
 
-def pool_view(state: ClusterState, name: str) -> dict[str, Any]:
+def pool_view(state: ClusterState, name: str) -> api.Pool:
     """Return the JSON of a pool: its size, how many places are taken, and the waiting runs, the next one first."""
     queue = list(state.pool_lines.get(name, ()))
     return {"name": name, "size": state.pools[name], "used": pool_use(state, name), "waiting": queue}
 
 
-def _is_size(value: Any) -> bool:
-    return type(value) is int and 0 <= value <= POOL_SIZE_MAX
+@serves(api.LIST_POOLS)
+async def list_pools(request: web.Request, _: NoQuery) -> api.PoolList:
+    """List the pools in order of name."""
+    state = await fresh_state(request)
+    return {"pools": [pool_view(state, name) for name in sorted(state.pools)]}
 
 
-POOLS = NamedTable(
-    kind="pool",
-    rows=lambda state: state.pools,
-    view=pool_view,
-    field="size",
-    is_valid=_is_size,
-    must_be=f"a whole number from 0 (nothing runs) to {POOL_SIZE_MAX}",
-    put=SetPool,
-    delete=DeletePool,
-)
-ROUTES = tuple(POOLS.routes())
+@serves(api.GET_POOL)
+async def get_pool(request: web.Request, _: NoQuery) -> api.Pool:
+    """Read a pool."""
+    state, name = await fresh_state(request), request.match_info["name"]
+    if name not in state.pools:
+        raise Refused("not_found", f"pool {name} does not exist", state.index)
+    return pool_view(state, name)
+
+
+@serves(api.PUT_POOL)
+async def put_pool(request: web.Request, body: api.PoolBody) -> api.Pool:
+    """Create a pool or change its size."""
+    name = request.match_info["name"]
+    await commit(request, SetPool(name, body.size))
+    return pool_view(node_of(request).state, name)
+
+
+@serves(api.DELETE_POOL)
+async def delete_pool(request: web.Request, _: NoQuery) -> api.RowDeleted:
+    """Delete a pool. Refused while a job uses it."""
+    name = request.match_info["name"]
+    await commit(request, DeletePool(name))
+    return {"deleted": name}

@@ -1,0 +1,68 @@
+"""Calls an `Endpoint`: makes the request from its declaration, and gives the response its type."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from peercron.api.endpoint import PATH_PARAMETER, Endpoint, In, Out
+from peercron.api.field_types import JsonObject, Query
+from peercron.client.request_encoding import quoted
+
+if TYPE_CHECKING:
+    from peercron.client.blocking_connection import Connection
+    from peercron.client.connection import AsyncConnection
+
+
+def call_blocking(
+    connection: Connection, endpoint: Endpoint[In, Out], given: In, path: Mapping[str, str] | None = None, **more: Any
+) -> Out:
+    """Return the response. `path` has the parameters of the path, and `more` has further arguments of `request`."""
+    answer: Out = connection.request(endpoint.method, path_of(endpoint, path), **arguments_of(given) | more).json
+    return answer
+
+
+async def call(
+    connection: AsyncConnection,
+    endpoint: Endpoint[In, Out],
+    given: In,
+    path: Mapping[str, str] | None = None,
+    **more: Any,
+) -> Out:
+    """Like `call_blocking`."""
+    answer: Out = (
+        await connection.request(endpoint.method, path_of(endpoint, path), **arguments_of(given) | more)
+    ).json
+    return answer
+
+
+def path_of(endpoint: Endpoint[Any, Any], parameters: Mapping[str, str] | None = None) -> str:
+    """Return the path of an endpoint with these parameters.
+
+    >>> from peercron.api import tokens
+    >>> path_of(tokens.REVOKE, {"name": "a/b"})
+    '/v1/tokens/a%2Fb'
+    """
+    return PATH_PARAMETER.sub(lambda found: quoted((parameters or {})[found[1]]), endpoint.path)
+
+
+def arguments_of(given: JsonObject | Query) -> dict[str, Any]:
+    """Return `body` or `params` for `request`.
+
+    Fields that have their default are left out, so that a node of an older release accepts a request that needs no
+    newer field.
+
+    >>> from peercron.api import tokens
+    >>> arguments_of(tokens.RevokeQuery(open=True)), arguments_of(tokens.RevokeQuery())
+    ({'params': {'open': '1'}}, {})
+    """
+    names, defaults = given.__struct_encode_fields__, given.__struct_defaults__
+    values = zip(names, msgspec.structs.astuple(given), strict=True)
+    unset = dict(zip(reversed(names), reversed(defaults), strict=False))
+    fields = {name: value for name, value in values if name not in unset or value != unset[name]}
+    if isinstance(given, JsonObject):
+        return {"body": fields}
+    params = {name: str(int(value) if isinstance(value, bool) else value) for name, value in fields.items()}
+    return {"params": params} if params else {}
