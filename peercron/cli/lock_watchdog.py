@@ -5,8 +5,6 @@ This module is started as a script and imports nothing of peercron, so that it s
 
     command PID     the command has started
     deadline S      the command must be dead S seconds after the host booted (CLOCK_BOOTTIME)
-    until S         like `deadline`, but on CLOCK_MONOTONIC, which stops while the host is suspended. Only release 0.2.0
-                    sends this: a `lock acquire` that began before an upgrade can start the upgraded watchdog
     ending          the command has been sent SIGTERM
 
 When `peercron lock acquire` ends normally, it kills the watchdog first. So if the watchdog reads the end of the input,
@@ -68,8 +66,6 @@ class Watchdog:
                 self._pid = int(value)
             case "deadline":
                 self.kill_at_s = float(value)
-            case "until":
-                self.kill_at_s = float(value) + now_s() - time.clock_gettime(time.CLOCK_MONOTONIC)
             case "ending":
                 self._term_sent = True
             case _:

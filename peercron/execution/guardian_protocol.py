@@ -1,7 +1,7 @@
 """Messages between node and guardian: one JSON object per line.
 
-After an upgrade, a node of release 0.2.0 may still run. If it has to restart its guardian, it starts the guardian of
-this release. So keys keep their names and meanings, and a new key must be optional.
+After an upgrade, a node of the last release may still run. If it has to restart its guardian, it starts the guardian
+of this release. So keys keep their names and meanings, and a new key must be optional.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ _LAUNCH_TYPES: dict[str, type | tuple[type, ...]] = {
     "held": bool,
     "processes": int,
 }
-#: Keys that a node of release 0.2.0 does not send.
+#: Keys that a launch may lack.
 _OPTIONAL_TYPES: dict[str, type] = {"input": str, "memory": int, "background": bool, "results": str}
 assert _LAUNCH_TYPES.keys() | _OPTIONAL_TYPES.keys() == Launch.__annotations__.keys()
 

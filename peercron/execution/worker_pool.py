@@ -35,8 +35,8 @@ from peercron.execution.interfaces import AttemptSpec, ExecutionConfig, Imported
 log = logging.getLogger(__name__)
 
 #: A worker gets the module search path of the node, because the worker's working directory and PYTHONPATH may differ.
-#: Do not rename `worker.main`. A node of release 0.2.0 may keep running while its files are upgraded, and its workers
-#: then import that name from the new files.
+#: Do not rename `worker.main`. A node of the last release may keep running while its files are upgraded, and its
+#: workers then import that name from the new files.
 _PROGRAM = (
     "import json, sys; sys.path[:] = json.loads(sys.argv[1]);"
     " from peercron.execution.worker import main; main(json.loads(sys.argv[2]))"

@@ -178,16 +178,16 @@ def test_a_command_is_ended_in_time_if_its_lock_cannot_be_renewed(
     assert "was lost" in result.stderr
 
 
-#: A program that starts a command and its watchdog, as `peercron lock acquire` of release 0.2.0 does. Then the program
-#: sends the given signal to itself.
+#: A program that starts a command and its watchdog, as `peercron lock acquire` does. Then the program sends the
+#: given signal to itself.
 HOLDER = """
 import os, signal, subprocess, sys, time
-from peercron.cli import watchman
+from peercron.cli import lock_watchdog
 command = subprocess.Popen(["sh", "-c", sys.argv[2]], process_group=0, stdout=1)
-words = [sys.executable, "-I", "-S", watchman.__file__, "1", "0.2"]
+words = [sys.executable, "-I", "-S", lock_watchdog.__file__, "1", "0.2"]
 watch = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, start_new_session=True, bufsize=0)
 os.close(1)
-watch.stdin.write(f"command {command.pid}\\nuntil {time.monotonic() + 0.6}\\n".encode())
+watch.stdin.write(f"command {command.pid}\\ndeadline {lock_watchdog.now_s() + 0.6}\\n".encode())
 os.kill(os.getpid(), getattr(signal, sys.argv[1]))
 """
 
@@ -226,8 +226,8 @@ def test_the_watchdog_counts_the_time_in_which_the_host_is_suspended(monkeypatch
     clocks = {time.CLOCK_BOOTTIME: 1_000.0, time.CLOCK_MONOTONIC: 400.0}
     monkeypatch.setattr(time, "clock_gettime", clocks.__getitem__)
     watchdog = lock_watchdog.Watchdog(1.0, group=True)
-    watchdog.receive("until 410.0")  # the message that release 0.2.0 sends
-    assert watchdog.kill_at_s == 1_010.0
+    watchdog.receive("deadline 1010.0")
+    assert lock_watchdog.now_s() < watchdog.kill_at_s
     clocks[time.CLOCK_BOOTTIME] += 3_600
     assert lock_watchdog.now_s() > watchdog.kill_at_s
 

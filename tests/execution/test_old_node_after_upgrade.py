@@ -1,4 +1,4 @@
-"""A running node of release 0.2.0 can still start guardians and workers after its files were upgraded."""
+"""A running node of release 0.3.0 can still start guardians and workers after its files were upgraded."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from peercron.execution.guardian_protocol import LineBuffer, decode, encode
 from peercron.execution.leftover_processes import claim_guardian_lock
 
 ROOT = str(Path(__file__).resolve().parents[2])
-#: A node of release 0.2.0 starts its guardian and its workers with these programs. The node may still run after its
+#: A node of release 0.3.0 starts its guardian and its workers with these programs. The node may still run after its
 #: files were upgraded, so the programs must work with the new files.
 GUARDIAN = (
-    "import sys; sys.path.append(sys.argv[1]); from peercron.execution.guardhouse import main;"
-    " main(sys.argv[2], int(sys.argv[3]), int(sys.argv[4]))"
+    "import sys; sys.path.append(sys.argv[1]); from peercron.execution.guardian.main import main;"
+    " main(sys.argv[2], int(sys.argv[3]), int(sys.argv[4]), int(sys.argv[5]))"
 )
 WORKER = (
     "import json, sys; sys.path[:] = json.loads(sys.argv[1]);"
@@ -33,13 +33,13 @@ MODULE = "tests.execution.job_classes"
 
 @pytest.fixture
 def guardian(tmp_path: Path) -> Iterator[socket.socket]:
-    """The node's end of the socket to a guardian. The fixture starts the guardian in the same way as release 0.2.0."""
+    """The node's end of the socket to a guardian. The fixture starts the guardian in the same way as release 0.3.0."""
     for name in ("attempts", "output"):
         (tmp_path / name).mkdir()
     own, guardians = socket.socketpair()
     own.settimeout(20)
     lock = claim_guardian_lock(tmp_path)
-    arguments = [ROOT, str(tmp_path), str(guardians.fileno()), str(lock), "guardian-of-test"]
+    arguments = [ROOT, str(tmp_path), str(guardians.fileno()), str(lock), "0", "guardian-of-test"]
     process = subprocess.Popen(
         [sys.executable, "-I", "-S", "-X", "utf8", "-c", GUARDIAN, *arguments],
         stdin=subprocess.DEVNULL,

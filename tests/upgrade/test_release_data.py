@@ -161,4 +161,4 @@ def test_the_next_version_passes_these_tests() -> None:
     environment = {name: value for name, value in os.environ.items() if name != "PYTEST_ADDOPTS"}
     result = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stdout[-4_000:]
-    assert "10 passed" in result.stdout
+    assert f"{4 * len(RELEASES) + 2} passed" in result.stdout

@@ -15,9 +15,8 @@ from peercron.core.feature_level import LEVEL
 from tests.system.acknowledged_writes import Writers, value_of
 from tests.system.processes import Cluster, Node, cluster_in, running, wait_for
 from tests.upgrade.release_data import Fixture
+from tests.upgrade.releases import WITH_WHEEL
 
-#: The folder with the wheels of releases.
-WHEELS = Path(__file__).parent / "releases"
 NEXT = Path(__file__).with_name("next_version.py")
 THIS_LEVEL, NEXT_LEVEL = LEVEL, LEVEL + 1
 
@@ -143,10 +142,11 @@ def test_a_rolling_upgrade_to_the_next_version_cannot_be_reverted(tmp_path: Path
 
 
 @pytest.mark.timeout(300)
-def test_nodes_of_0_2_0_are_upgraded_one_by_one(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
-    """Nodes of 0.2.0 and of this version form one cluster with the data of 0.2.0. No write and no slot is lost."""
-    old, fixture = tmp_path_factory.mktemp("old"), Fixture("0.2.0")
-    with zipfile.ZipFile(next(WHEELS.glob("peercron-0.2.0-*.whl"))) as wheel:
+def test_the_last_release_is_upgraded_node_by_node(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+    """Nodes of that release and of this version form one cluster with its data. No write and no slot is lost."""
+    release = WITH_WHEEL[-1]
+    old, fixture = tmp_path_factory.mktemp("old"), Fixture(release.name)
+    with zipfile.ZipFile(release.wheel) as wheel:
         wheel.extractall(old)
     fixture.unpack_into(tmp_path)
     cluster = Cluster(tmp_path)
@@ -154,11 +154,11 @@ def test_nodes_of_0_2_0_are_upgraded_one_by_one(tmp_path: Path, tmp_path_factory
         node.command[:1] = ["env", "PYTHONSAFEPATH=1", f"PYTHONPATH={old}", *node.command[:1]]
     with running(cluster):
         summary = fixture.summary()
-        assert {row["version"] for row in cluster.nodes[0].status()["members"] if "version" in row} == {"0.2.0"}
+        assert {row["version"] for row in cluster.nodes[0].status()["members"] if "version" in row} == {release.version}
         assert {job["key"] for job in cluster.nodes[0].get("/v1/jobs")["jobs"]} == summary["jobs"].keys()
         cluster.add_job({"name": "pulse", "every": "500ms", "command": ["true"]})
         for node in cluster.nodes:
-            assert level_at(node) == 2
+            assert level_at(node) == release.level
             with under_writes(cluster):
                 replace(node, run_without_environment)
             assert one_digest(cluster)
@@ -170,7 +170,7 @@ def test_nodes_of_0_2_0_are_upgraded_one_by_one(tmp_path: Path, tmp_path_factory
 
 
 def run_without_environment(node: Node) -> None:
-    """Remove the environment variables that select release 0.2.0. At its next start, the node runs this version."""
+    """Remove the environment variables that select the release. At its next start, the node runs this version."""
     node.command[:3] = []
 
 

@@ -17,6 +17,7 @@ import tarfile
 import tempfile
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 from peercron import __version__
 from peercron.core.feature_level import LEVEL
@@ -24,6 +25,8 @@ from tests.reserved_ports import free_ports
 from tests.system.processes import Cluster, Node, entries, running, wait_for
 from tests.upgrade.release_data import Fixture, Reopened, summary_of
 
+#: A release's fixture may be written before the release has its final version number.
+RELEASE = __version__.partition(".dev")[0]
 #: A schedule that does not fire while the fixture is written, so that all nodes can reach the same index at the end.
 SELDOM = "0 2 29 2 *"
 JOBS: tuple[dict[str, Any], ...] = (
@@ -62,14 +65,14 @@ def main() -> None:
                 node.signal(signal.SIGKILL)
             for node in cluster.nodes:
                 node.kill()
-        fixture = Fixture(__version__)
+        fixture = Fixture(RELEASE)
         fixture.folder.mkdir()
         fixture.data.write_bytes(packed(cluster.nodes))
     with fixture.unpacked() as folders:
         reopened = Reopened(folders)
         reopened.run_until_applied()
         contents = summary_of(reopened.states[0])
-    summary = {"release": __version__, "level": LEVEL, "index": index, "digest": digest, **contents}
+    summary = {"release": RELEASE, "level": LEVEL, "index": index, "digest": digest, **contents}
     fixture.summary_file.write_text(json.dumps(summary, indent=1) + "\n")
     sys.stdout.write(fixture.summary_file.read_text())
 
@@ -87,6 +90,7 @@ def fill(cluster: Cluster) -> None:
     for n in range(12):
         cluster.request("PUT", f"/v1/state/config/k{n}", bytes(range(n, 200)) * 10)
     use_level_2(cluster)
+    use_level_3(cluster)
     add_and_remove_member(cluster)
     leader = cluster.leader()
     leader.stop()
@@ -171,6 +175,40 @@ def use_level_2(cluster: Cluster) -> None:
         semaphore = {"owner": owner, "ttl": "8000h", "kind": "semaphore", "permits": 2}
         cluster.request("POST", "/v1/locks/reports/gate:acquire", semaphore)
     for name in ("turns", "contend", "parallel", "parcels", "pooled", "on", "when", "after"):
+        wait_for(lambda name=name: ended(cluster, name), f"the run of {name} to end")
+
+
+#: Jobs with keys of feature level 3: a flow that fails, a flow that stays live, and a job that is paused for a time.
+LEVEL_3_JOBS: tuple[dict[str, Any], ...] = (
+    {
+        "name": "extract",
+        "schedule": SELDOM,
+        "shell": 'echo rows=1204 > "$PEERCRON_RESULT"',
+        "flow": {"overlap": "queue_all", "within": "4h"},
+        "description": "Reads the orders.",
+        "tags": ["night"],
+        "keep": {"history": "2y", "output": "90d"},
+    },
+    {"name": "load", "after": ["extract"], "shell": "exit 1", "notify": {"to": ["ops"], "remind": "1d"}},
+    {"name": "tidy", "after": ["load"], "require": "any_failed", "shell": "true", "expect": {"end": "2h"}},
+    {"name": "begin", "shell": "true"},
+    {"name": "waits", "after": ["begin"], "shell": "true", "lock": "reports/held"},
+    {"name": "täglich", "schedule": SELDOM, "shell": "true", "memory_max": "256MiB", "background": "keep"},
+)
+
+
+def use_level_3(cluster: Cluster) -> None:
+    """Use most features that came with feature level 3."""
+    cluster.request("PUT", "/v1/channels/ops", {"kind": "command", "target": "true"})
+    cluster.request("PUT", "/v1/alerts/cluster", {"channels": ["ops"]})
+    cluster.request("POST", "/v1/alerts:silence", {"pattern": "default/fails", "duration": "7d", "why": "known"})
+    for job in LEVEL_3_JOBS:
+        cluster.request("POST", "/v1/jobs", job)
+    cluster.request("POST", f"/v1/jobs/{quote('täglich')}:pause", {"duration": "8000h", "why": "new disks"})
+    cluster.request("POST", "/v1/hooks/hook", {"ref": "main"})
+    for name in ("extract", "begin"):
+        cluster.request("POST", f"/v1/jobs/{name}:run")
+    for name in ("hook", "begin", "tidy"):
         wait_for(lambda name=name: ended(cluster, name), f"the run of {name} to end")
 
 

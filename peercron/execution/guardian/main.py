@@ -19,12 +19,11 @@ from peercron.execution.lease import Lease
 from peercron.execution.shepherd.guardian_context import GuardianContext
 
 
-def main(data_dir: str, node: int, lock: int, open_files: int = 0) -> None:
+def main(data_dir: str, node: int, lock: int, open_files: int) -> None:
     """Run the guardian until it ends.
 
     `node` and `lock` are descriptors that the node passed on: the socket to the node, and the guardian's lock file.
-    `open_files` is the soft limit of open files for commands. 0: commands inherit the limit of the guardian. A node of
-    release 0.2.0, which may still run after an upgrade, does not pass this argument.
+    `open_files` is the soft limit of open files for commands. 0: commands inherit the limit of the guardian.
     """
     for descriptor in (node, lock):
         os.set_inheritable(descriptor, False)

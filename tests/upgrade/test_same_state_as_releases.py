@@ -1,0 +1,130 @@
+"""At the feature level of a release, `apply` gives the same results and the same state as in that release's wheel.
+
+That includes all texts in the state. If a test here fails, a change of `apply` lacks a check of `state.level`.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+from random import Random
+
+import msgpack
+import pytest
+
+from peercron.core.apply import apply
+from peercron.core.cluster_state import ClusterState
+from peercron.core.command_result import Refused, Verdict
+from peercron.core.commands import Command, OpenSession, Proposal
+from peercron.core.feature_level import info_in_level, level_of
+from peercron.wire.codec import pack_proposal, unpack_proposal
+from tests.core.builders import NOW, info
+from tests.core.cluster_at_limits import BusyCluster
+from tests.core.random_alerts import some_alert_command
+from tests.core.random_commands import some_command
+from tests.core.state_digest import digest, digest_rows, plain
+from tests.upgrade.invalid_commands import INVALID_COMMANDS
+from tests.upgrade.releases import WITH_WHEEL, Release
+
+PROGRAM = Path(__file__).with_name("apply_in_release.py")
+RANDOM_STEPS, CLUSTER_STEPS = 400, 700
+
+
+class Comparison:
+    """Applies commands with this version, and compares the results with those of a release."""
+
+    def __init__(self, release: Release) -> None:
+        self.release = release
+        self.steps: list[tuple[Command, str, str]] = []
+        self._rows: list[tuple[int, bytes]] = []
+
+    def apply(self, state: ClusterState, command: Command, now_ms: int) -> Verdict | None:
+        """Apply and record a command. Returns None, and does nothing, if the release does not know the command.
+
+        Members open their sessions with the release's feature level at most, so the cluster never rises above it.
+        """
+        level = self.release.level
+        if isinstance(command, OpenSession):
+            known = info_in_level(command.info, level)
+            command = replace(command, info=replace(known, level=min(known.level, level)))
+        if level_of(command) > level:
+            return None
+        self._rows.append((now_ms, pack_proposal(Proposal("m", 1, len(self._rows), 0, command))))
+        verdict = apply(state, command, now_ms)
+        self.steps.append((command, repr(plain(verdict)), digest(state)))
+        return verdict
+
+    def check(self) -> None:
+        """Fail at the first command after which the release has another result or another state."""
+        unpacker = msgpack.Unpacker(use_list=False)
+        unpacker.feed(self._run_release())
+        for n, ((command, verdict, found), theirs) in enumerate(zip(self.steps, unpacker, strict=True)):
+            assert verdict == theirs[0], f"command {n}, {command}"
+            assert found == theirs[1], f"after command {n}, {command}: {self._difference(n)}"
+
+    def _run_release(self, *arguments: str) -> bytes:
+        environment = {**os.environ, "PYTHONPATH": str(self.release.wheel)}
+        command, stream = [sys.executable, str(PROGRAM), *arguments], b"".join(map(msgpack.packb, self._rows))
+        done = subprocess.run(command, env=environment, input=stream, capture_output=True, check=False)
+        assert done.returncode == 0, done.stderr.decode()
+        return done.stdout
+
+    def _difference(self, n: int) -> str:
+        """Describe the first rows that differ between the states of both versions after command number n."""
+        state = ClusterState()
+        for now_ms, proposal in self._rows[: n + 1]:
+            apply(state, unpack_proposal(proposal).command, now_ms)
+        theirs, ours = self._run_release(str(n)).decode().splitlines(), [str(row) for row in digest_rows(state)]
+        only_theirs, only_ours = [row for row in theirs if row not in ours], [row for row in ours if row not in theirs]
+        return f"{self.release.name} has {only_theirs[:3]}, this version has {only_ours[:3]}"
+
+
+@pytest.fixture(params=WITH_WHEEL, ids=lambda release: release.name)
+def comparison(request: pytest.FixtureRequest) -> Comparison:
+    return Comparison(request.param)
+
+
+def seeds(quick: int, total: int) -> list[object]:
+    """Return the seeds below `total`. Only those below `quick` are part of the default run."""
+    return [pytest.param(seed, marks=() if seed < quick else pytest.mark.slow) for seed in range(total)]
+
+
+@pytest.mark.parametrize("seed", seeds(3, 20))
+def test_random_commands_give_the_same_state(comparison: Comparison, seed: int) -> None:
+    dice, state, now_ms = Random(seed), ClusterState(), 1_000_000
+    while len(comparison.steps) < RANDOM_STEPS:
+        now_ms += dice.choice((0, 0, 1, 400, 1_000, 5_000, 5_000, dice.choice((1, 4_000_000))))
+        some = some_alert_command if dice.random() < 0.15 else some_command
+        comparison.apply(state, some(dice, state), now_ms)
+    assert state.level == comparison.release.level
+    comparison.check()
+
+
+@pytest.mark.parametrize("seed", seeds(1, 10))
+def test_a_busy_cluster_has_the_same_state(comparison: Comparison, seed: int) -> None:
+    """A planner and nodes propose valid commands, so runs and flows get further than with random commands alone."""
+
+    class Compared(BusyCluster):
+        def apply(self, command: Command) -> None:
+            verdict = comparison.apply(self.state, command, self.now_ms)
+            if hasattr(self, "planner"):
+                self.planner.settle(command, verdict)
+
+    cluster = Compared(Random(seed))
+    while len(comparison.steps) < CLUSTER_STEPS:
+        cluster.turn()
+    assert cluster.state.level == comparison.release.level
+    comparison.check()
+
+
+def test_invalid_commands_are_refused_with_the_same_texts(comparison: Comparison) -> None:
+    state = ClusterState()
+    comparison.apply(state, OpenSession(info("a"), 1), NOW)
+    assert state.level == comparison.release.level
+    for command in INVALID_COMMANDS:
+        verdict = comparison.apply(state, command, NOW)
+        assert isinstance(verdict, Refused) or state.level > 2, command  # some are valid from level 3 on
+    comparison.check()
