@@ -19,12 +19,21 @@ class LazyCommand(NamedTuple):
     help: str
 
 
-class LazyGroup(click.Group):
-    """A command group whose help lists the commands without importing them."""
+#: Heading in the help -> name -> command.
+Sections = Mapping[str, Mapping[str, LazyCommand]]
 
-    def __init__(self, *args: Any, lazy: Mapping[str, LazyCommand], **more: Any) -> None:
+
+def commands_of(sections: Sections) -> dict[str, LazyCommand]:
+    """Return the commands of all sections by name, in the order of the help."""
+    return {name: command for section in sections.values() for name, command in section.items()}
+
+
+class LazyGroup(click.Group):
+    """A command group whose help lists the commands by section, without importing them."""
+
+    def __init__(self, *args: Any, sections: Sections, **more: Any) -> None:
         super().__init__(*args, **more)
-        self.lazy = lazy
+        self.sections, self.lazy = sections, commands_of(sections)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(self.lazy)
@@ -51,9 +60,16 @@ class LazyGroup(click.Group):
             raise click.exceptions.NoSuchCommand(name, possibilities=self.list_commands(ctx), ctx=ctx)
         return super().resolve_command(ctx, args)
 
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the commands, then the options. Click has them the other way round."""
+        self.format_commands(ctx, formatter)
+        click.Command.format_options(self, ctx, formatter)
+
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, self.lazy[name].help) for name in self.list_commands(ctx)])
+        width = max(map(len, self.lazy))  # the descriptions of all sections begin in the same column
+        for heading, commands in self.sections.items():
+            with formatter.section(heading):
+                formatter.write_dl([(name.ljust(width), command.help) for name, command in commands.items()])
 
 
 def _with_paragraph(text: str | None, paragraph: str) -> str:

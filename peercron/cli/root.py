@@ -11,57 +11,78 @@ from typing import Any
 import click
 
 from peercron.cli.errors import FAILED, INTERRUPTED, OK, USAGE, exit_code, print_error
-from peercron.cli.lazy_commands import HELP_FLAGS, LazyCommand, LazyGroup
+from peercron.cli.lazy_commands import HELP_FLAGS, LazyCommand, LazyGroup, commands_of
 from peercron.cli.options import Options, common
 from peercron.errors import PeercronError
 from peercron.version import __version__
 
-COMMANDS = {
-    "node": LazyCommand("peercron.cli.run_node:node", "Run a node in the foreground. Short form: peercron --peers …"),
-    "demo": LazyCommand("peercron.cli.demo:demo", "Run a cluster with sample jobs on this machine."),
-    "status": LazyCommand("peercron.cli.status:status", "Show the leader, the quorum and the members."),
-    "top": LazyCommand("peercron.cli.top:top", "Show runs, queues, locks and events on a live screen."),
-    "report": LazyCommand("peercron.cli.history.activity_report:report", "Show what has happened since last evening."),
-    "doctor": LazyCommand("peercron.cli.doctor:doctor", "Find problems of the cluster, and say how to solve them."),
-    "job": LazyCommand("peercron.cli.jobs.commands:job", "Manage jobs: add, apply, list, run, pause, explain, …"),
-    "run": LazyCommand("peercron.cli.runs:run", "Show, cancel and retry runs, and read their output."),
-    "flow": LazyCommand("peercron.cli.flows.commands:flow", "Show, retry and cancel flows: chains of dependent runs."),
-    "logs": LazyCommand("peercron.cli.history.log_search:logs", "Search the output of all runs."),
-    "alert": LazyCommand("peercron.cli.alerts.commands:alert", "Show open problems, and choose who gets alerts."),
-    "channel": LazyCommand("peercron.cli.alerts.channels:channel", "Manage channels for alerts: mail, chat, …"),
-    "member": LazyCommand("peercron.cli.members:member", "Add, remove and drain members; transfer leadership."),
-    "reload": LazyCommand(
-        "peercron.cli.reload_modules:reload_modules", "Let the nodes import their Python modules again."
-    ),
-    "queue": LazyCommand("peercron.cli.queues:queue", "Use task queues: put, get, ack, peek, replay, …"),
-    "lock": LazyCommand("peercron.cli.locks:lock", "Run a command under a lock; show and release locks."),
-    "state": LazyCommand("peercron.cli.shared_state:state", "Read, write and watch the shared key-value state."),
-    "health": LazyCommand("peercron.cli.health_checks:health", "Show the results of the jobs' health checks."),
-    "event": LazyCommand("peercron.cli.events:event", "Emit an event that starts jobs."),
-    "events": LazyCommand("peercron.cli.events:events", "Show past events of the cluster, or follow new ones."),
-    "token": LazyCommand("peercron.cli.tokens:token", "Create, list and revoke access tokens."),
-    "snapshot": LazyCommand("peercron.cli.snapshots:snapshot", "Save the whole cluster to a file, or restore it."),
-    "pause": LazyCommand("peercron.cli.cluster_pause:pause", "Pause the schedules of all jobs."),
-    "resume": LazyCommand("peercron.cli.cluster_pause:resume", "End `peercron pause`."),
-    "calendar": LazyCommand(
-        "peercron.cli.calendars.commands:calendar", "Manage the days on which jobs run or do not run."
-    ),
-    "pool": LazyCommand("peercron.cli.pools:pool", "Let several jobs share one limit on concurrent runs."),
-    "crontab": LazyCommand("peercron.cli.crontab:crontab", "Check crontab files, and import them as jobs."),
-    "apply": LazyCommand("peercron.cli.jobs.jobs_toml:apply", "Short for `job apply`."),
-    "plan": LazyCommand("peercron.cli.jobs.jobs_toml:plan", "Short for `job plan`."),
-    "recover": LazyCommand(
-        "peercron.cli.recover:recover", "Start a new cluster from one node if the majority is lost."
-    ),
-    "config": LazyCommand(
-        "peercron.cli.show_config:config", "Show the effective node settings and where each comes from."
-    ),
-    "completion": LazyCommand(
-        "peercron.cli.completion:completion", "Print the completion script for bash, zsh or fish."
-    ),
-    "version": LazyCommand("peercron.cli.version:version", "Print the version."),
+#: Heading in the help -> name -> command.
+SECTIONS = {
+    "Run a cluster": {
+        "demo": LazyCommand("peercron.cli.demo:demo", "Run a cluster with sample jobs on this machine."),
+        "node": LazyCommand(
+            "peercron.cli.run_node:node", "Run a node in the foreground. Short form: peercron --peers …"
+        ),
+        "member": LazyCommand("peercron.cli.members:member", "Add, remove and drain members; transfer leadership."),
+        "reload": LazyCommand(
+            "peercron.cli.reload_modules:reload_modules", "Let the nodes import their Python modules again."
+        ),
+        "pause": LazyCommand("peercron.cli.cluster_pause:pause", "Pause the schedules of all jobs."),
+        "resume": LazyCommand("peercron.cli.cluster_pause:resume", "End `peercron pause`."),
+    },
+    "Define and run jobs": {
+        "job": LazyCommand("peercron.cli.jobs.commands:job", "Manage jobs: add, apply, list, run, pause, explain, …"),
+        "apply": LazyCommand(
+            "peercron.cli.jobs.jobs_toml:apply", "Short for `job apply`: make the jobs match a jobs.toml."
+        ),
+        "plan": LazyCommand(
+            "peercron.cli.jobs.jobs_toml:plan", "Short for `job plan`: show what `apply` would change."
+        ),
+        "crontab": LazyCommand("peercron.cli.crontab:crontab", "Check crontab files, and import them as jobs."),
+        "run": LazyCommand("peercron.cli.runs:run", "Show, cancel and retry runs, and read their output."),
+        "flow": LazyCommand(
+            "peercron.cli.flows.commands:flow", "Show, retry and cancel flows: chains of dependent runs."
+        ),
+        "event": LazyCommand("peercron.cli.events:event", "Emit an event that starts jobs."),
+        "calendar": LazyCommand(
+            "peercron.cli.calendars.commands:calendar", "Manage the days on which jobs run or do not run."
+        ),
+        "pool": LazyCommand("peercron.cli.pools:pool", "Let several jobs share one limit on concurrent runs."),
+    },
+    "See what happens": {
+        "status": LazyCommand("peercron.cli.status:status", "Show the leader, the quorum and the members."),
+        "top": LazyCommand("peercron.cli.top:top", "Show runs, queues, locks and events on a live screen."),
+        "report": LazyCommand(
+            "peercron.cli.history.activity_report:report", "Show what has happened since last evening."
+        ),
+        "doctor": LazyCommand("peercron.cli.doctor:doctor", "Find problems of the cluster, and say how to solve them."),
+        "logs": LazyCommand("peercron.cli.history.log_search:logs", "Search the output of all runs."),
+        "events": LazyCommand("peercron.cli.events:events", "Show past events of the cluster, or follow new ones."),
+        "health": LazyCommand("peercron.cli.health_checks:health", "Show the results of the jobs' health checks."),
+        "alert": LazyCommand("peercron.cli.alerts.commands:alert", "Show open problems, and choose who gets alerts."),
+        "channel": LazyCommand("peercron.cli.alerts.channels:channel", "Manage channels for alerts: mail, chat, …"),
+    },
+    "Coordinate programs": {
+        "lock": LazyCommand("peercron.cli.locks:lock", "Run a command under a lock; show and release locks."),
+        "queue": LazyCommand("peercron.cli.queues:queue", "Use task queues: put, get, ack, peek, replay, …"),
+        "state": LazyCommand("peercron.cli.shared_state:state", "Read, write and watch the shared key-value state."),
+    },
+    "Administer": {
+        "token": LazyCommand("peercron.cli.tokens:token", "Create, list and revoke access tokens."),
+        "snapshot": LazyCommand("peercron.cli.snapshots:snapshot", "Save the whole cluster to a file, or restore it."),
+        "recover": LazyCommand(
+            "peercron.cli.recover:recover", "Start a new cluster from one node if the majority is lost."
+        ),
+        "config": LazyCommand(
+            "peercron.cli.show_config:config", "Show the effective node settings and where each comes from."
+        ),
+        "completion": LazyCommand(
+            "peercron.cli.completion:completion", "Print the completion script for bash, zsh or fish."
+        ),
+        "version": LazyCommand("peercron.cli.version:version", "Print the version."),
+    },
 }
-
+COMMANDS = commands_of(SECTIONS)
 
 PROGRAM = "peercron"
 
@@ -146,13 +167,13 @@ def _part_of_text(error: UnicodeError) -> str:
 @click.group(
     PROGRAM,
     cls=RootGroup,
-    lazy=COMMANDS,
+    sections=SECTIONS,
     invoke_without_command=True,
     context_settings={"help_option_names": HELP_FLAGS},
     epilog="""\b
 Examples:
-  peercron demo                            # try it on this machine
-  peercron --peers a:7400,b:7400,c:7400    # start a cluster; run this on each host
+  peercron demo                          # try it on this machine
+  peercron --peers a:7400,b:7400,c:7400  # start a cluster: on each host
   peercron job add hello --every 30s --shell 'echo hello'
   peercron status
 

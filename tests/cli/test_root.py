@@ -17,7 +17,7 @@ from click.testing import CliRunner
 
 from peercron import __version__
 from peercron.cli.options import Options
-from peercron.cli.root import COMMANDS, cli
+from peercron.cli.root import COMMANDS, SECTIONS, cli
 from peercron.consensus.journal import JournalDamaged
 from tests.client.refused_addresses import REFUSING
 from tests.reserved_ports import free_port
@@ -84,6 +84,15 @@ def test_help_loads_no_command() -> None:
         for name in loaded("--help")
         if name in ("peercron.cli.jobs.commands", "peercron.cli.run_node", "http.client")
     }
+
+
+def test_help_lists_each_command_once_under_its_task_and_before_the_options() -> None:
+    text = CliRunner().invoke(cli, ["--help"], terminal_width=78).stdout  # click's width on a terminal of 80 columns
+    paragraphs = [paragraph.splitlines() for paragraph in text.partition("\n\nOptions:\n")[0].split("\n\n")]
+    listed = {heading: [row.split()[0] for row in rows] for heading, *rows in paragraphs if heading.endswith(":")}
+    assert listed == {f"{heading}:": list(commands) for heading, commands in SECTIONS.items()}
+    assert sum(map(len, listed.values())) == len(COMMANDS)
+    assert [line for line in text.splitlines() if len(line) > 80] == []
 
 
 @pytest.mark.parametrize("name", COMMANDS)
