@@ -33,7 +33,7 @@ from tests.style.docs_pages import PAGES, code_blocks
 from tests.style.project_tools import ROOT
 from tests.style.write_reference import reference
 
-#: A row of a table in docs/jobs.md: | `key` | type | default | example | meaning |
+#: A row of a table in docs/jobs.md or docs/alerts.md: | `key` | type | default | example | meaning |
 _KEY_ROW = re.compile(r"^\| `([a-z][\w.]*)` \|[^|\n]*\|([^|\n]*)\|([^|\n]*)\|[^|\n]*\|$", re.MULTILINE)
 _CODE_SPAN = re.compile(r"`([^`]+)`")
 #: A path such as `peercron/core/limits.py`, `tests/sim` or `peercron/http/routes/*.py`.
@@ -292,14 +292,14 @@ def _kinds(annotation: Any) -> Iterator[Any]:
         yield annotation
 
 
-KEY_ROWS = _KEY_ROW.findall(PAGES["docs/jobs.md"])
+KEY_ROWS = _KEY_ROW.findall(PAGES["docs/jobs.md"] + PAGES["docs/alerts.md"])
 
 
 def test_every_key_of_jobs_toml_is_described() -> None:
     described = {key for key, _, _ in KEY_ROWS}
     expected = {key for key, _ in keys_of(JobTable)} | set(DOCUMENT_KEYS)
     assert expected - described == set()
-    assert described - expected == set(), "docs/jobs.md has keys that the schema lacks"
+    assert described - expected == set(), "the docs have keys that the schema lacks"
 
 
 def test_the_described_defaults_are_those_of_the_schema() -> None:
