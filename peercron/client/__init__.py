@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from peercron.client.blocking_connection import Answer, Connection
-
 if TYPE_CHECKING:
+    from peercron.client.blocking_connection import Answer, Connection
     from peercron.client.client import Client
     from peercron.client.locks import Lock
     from peercron.client.queues import Delivery, Item, Queue
@@ -31,8 +30,10 @@ __all__ = [
 
 #: Exported name -> its module. The modules are imported on first use, so that the CLI does not have to load aiohttp.
 _LAZY_MODULES = {
+    "Answer": "blocking_connection",
     "Change": "shared_state",
     "Client": "client",
+    "Connection": "blocking_connection",
     "Delivery": "queues",
     "Entry": "shared_state",
     "Item": "queues",
