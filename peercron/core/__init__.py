@@ -6,5 +6,5 @@ House rules:
 3. Rows are frozen. A change puts a new row into the table. Code that still has the old row sees no change.
 4. Replicated data is integers, strings, bytes, tuples and rows of these: no floats, datetimes, or sets.
 5. Modules here import only from `peercron.core`, `peercron.units` and the standard library. `schedule` also imports
-   croniter.
+   croniter, and `struct_rows` imports msgspec.
 """

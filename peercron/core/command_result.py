@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from peercron.core.quick_init import quick_init
 from peercron.core.reasons import coded
 from peercron.core.stored_format import tagged, values_since
+from peercron.core.struct_rows import as_struct
 
 
 @values_since(locked=2, deadlock=2, unknown_outcome=2)
@@ -32,7 +32,7 @@ class Refusal(StrEnum):
 
 
 @tagged("done", since=1)
-@quick_init
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Done:
     """The command was applied.

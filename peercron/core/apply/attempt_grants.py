@@ -16,8 +16,8 @@ from peercron.core.queries.capacity import job_full, occupy, pool_full
 from peercron.core.queries.locks import lock_taken
 from peercron.core.queries.member_names_and_sessions import name_to_store
 from peercron.core.queries.retries import start_delay
-from peercron.core.quick_replace import replace
 from peercron.core.reasons import coded, stored
+from peercron.core.struct_rows import replace
 
 NEXT_GRANT = coded("waits_for_grant")
 #: From this feature level on, an attempt records why its node was chosen.

@@ -51,8 +51,8 @@ from peercron.core.queries.misfire_and_overlap import Admission, admission
 from peercron.core.queries.queue_item_runs import waits_in_queue
 from peercron.core.queries.retries import jittered_start_ms
 from peercron.core.queries.runs import find_run, live_runs
-from peercron.core.quick_replace import replace
 from peercron.core.reasons import coded, stored, words
+from peercron.core.struct_rows import replace
 
 CONTENDERS_GONE = coded("contenders_gone")
 

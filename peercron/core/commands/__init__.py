@@ -91,8 +91,8 @@ from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.model.idempotency import Once
-from peercron.core.quick_init import quick_init
 from peercron.core.stored_format import since
+from peercron.core.struct_rows import as_struct
 
 __all__ = [
     "COMMANDS",
@@ -175,7 +175,7 @@ __all__ = [
 ]
 
 
-@quick_init
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Proposal:
     """A command with its sender. A repeated proposal is not applied again, but gets the original result."""

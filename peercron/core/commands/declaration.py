@@ -8,6 +8,7 @@ from typing import ClassVar, Final, NamedTuple, TypeVar, dataclass_transform
 
 from peercron.core.limits import KEY_BYTES_MAX, NAME_LENGTH_MAX, PARAMS_BYTES_MAX
 from peercron.core.stored_format import tagged
+from peercron.core.struct_rows import as_struct
 
 
 class Bound(NamedTuple):
@@ -46,14 +47,14 @@ CommandT = TypeVar("CommandT", bound=Command)
 def command(
     tag: str, *, since: int, is_data: bool = False, bounds: Mapping[str, Bound] | None = None
 ) -> Callable[[type[CommandT]], type[CommandT]]:
-    """Make the class a frozen dataclass, and declare it as a command.
+    """Make the class a frozen row (see `as_struct`), and declare it as a command.
 
     `tag` names the command in the log: never change or reuse it. `since` is the feature level that introduced the
     command. For `is_data` and `bounds`, see `Command`.
     """
 
     def declare(plain: type[CommandT]) -> type[CommandT]:
-        kind = tagged(tag, since=since)(dataclass(frozen=True, slots=True)(plain))
+        kind = tagged(tag, since=since)(as_struct(dataclass(frozen=True, slots=True)(plain)))
         kind.is_data, kind.bounds = is_data, bounds or {}
         COMMANDS.append(kind)
         return kind

@@ -8,10 +8,8 @@ from peercron.core.command_result import Done
 from peercron.core.commands.declaration import NAME, PLACE, Bound, Command, command
 from peercron.core.limits import OWNER_LENGTH_MAX
 from peercron.core.model.locks import Claim, LockKind
-from peercron.core.quick_init import quick_init
 
 
-@quick_init
 @command(
     "acquire_lock",
     since=2,
@@ -84,7 +82,6 @@ class GrantLock(Command):
     name: str
 
 
-@quick_init
 @command("release_lock", since=2, is_data=True)
 class ReleaseLock(Command):
     """Release a lock. Refused (stale_token) if the lock is not held under this token."""

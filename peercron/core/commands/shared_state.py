@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from peercron.core.commands.declaration import KEY, NAME, Bound, Command, command
 from peercron.core.limits import VALUE_BYTES_MAX
-from peercron.core.quick_init import quick_init
 from peercron.core.stored_format import since
 
 
-@quick_init
 @command("put", since=1, is_data=True, bounds={"namespace": NAME, "key": KEY, "value": Bound(VALUE_BYTES_MAX, "bytes")})
 class PutKey(Command):
     """Write a key."""

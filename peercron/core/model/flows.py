@@ -12,11 +12,13 @@ from typing import Final
 
 from peercron.core.model.params import Params
 from peercron.core.model.runs import RunState
+from peercron.core.struct_rows import as_struct
 
 #: Value of `Run.flow` for a run that a user started without its downstream jobs.
 ALONE: Final = "-"
 
 
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Flow:
     """A flow. `id` is the id of its first run."""
@@ -43,6 +45,7 @@ class Flow:
     results_length: int = 0
 
 
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Step:
     """One job's step in a flow: the job's newest run in that flow, or the reason why it got no run."""

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from peercron.core.quick_init import quick_init
+from peercron.core.struct_rows import as_struct
 
 
-@quick_init
+@as_struct
 @dataclass(frozen=True, slots=True)
 class HistoryRow:
     """A run that has ended, or a slot that got no run. `run_id` is the key of the row."""

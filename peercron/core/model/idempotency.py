@@ -8,11 +8,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from peercron.core.command_result import Verdict
-from peercron.core.quick_init import quick_init
 from peercron.core.stored_format import since
+from peercron.core.struct_rows import as_struct
 
 
-@quick_init
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Once:
     """Identifies a request: the key that its client chose, and a hash of the request."""
@@ -23,7 +23,7 @@ class Once:
     since: int = since(2, default=0)
 
 
-@quick_init
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Answered:
     """The result of an earlier request, and the hash of that request."""

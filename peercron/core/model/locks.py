@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 
-from peercron.core.quick_init import quick_init
+from peercron.core.struct_rows import as_struct
 
 
 class LockKind(StrEnum):
@@ -25,7 +25,7 @@ class Lock:
     permits: int = 1
 
 
-@quick_init
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Claim:
     """An owner's request for a lock. Each `Waiter` and each `Grant` contains its claim."""
@@ -52,7 +52,7 @@ class Claim:
         return f"run {self.run_id}" if self.run_id else self.owner
 
 
-@quick_init
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Grant:
     """A grant of a lock.

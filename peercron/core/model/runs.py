@@ -7,6 +7,7 @@ from enum import StrEnum
 
 from peercron.core.model.jobs import Definition
 from peercron.core.stored_format import since, values_since
+from peercron.core.struct_rows import as_struct
 
 
 class RunState(StrEnum):
@@ -44,6 +45,7 @@ class AttemptState(StrEnum):
 LIVE_ATTEMPT_STATES = frozenset({AttemptState.ASSIGNED, AttemptState.READY, AttemptState.STARTED})
 
 
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Attempt:
     n: int
@@ -84,6 +86,7 @@ class Shard:
     reason: str
 
 
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Run:
     """The work for one slot, request or event. A shard is a run too."""

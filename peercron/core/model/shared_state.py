@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from peercron.core.quick_init import quick_init
 from peercron.core.stored_format import since
+from peercron.core.struct_rows import as_struct
 
 
-@quick_init
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Change:
     """A change of one key: the key was written or deleted."""
@@ -21,7 +21,7 @@ class Change:
     value: bytes | None
 
 
-@quick_init
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Key:
     """An entry of the shared state."""

@@ -1,6 +1,5 @@
 """A command is declared once. A declaration that is incomplete, or that a node never loads, fails here."""
 
-import dataclasses
 import subprocess
 import sys
 from pathlib import Path
@@ -62,5 +61,5 @@ def test_a_command_cannot_have_two_functions():
 def test_commands_are_frozen_and_have_no_dict():
     put = PutKey("default", "k", b"")
     assert not hasattr(put, "__dict__")
-    with pytest.raises(dataclasses.FrozenInstanceError):
+    with pytest.raises(AttributeError):
         put.key = "other"

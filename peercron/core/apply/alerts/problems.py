@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
@@ -24,7 +25,6 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.names import matches
 from peercron.core.queries.alert_recipients import has_room, is_reminder_due, untold_channels
-from peercron.core.quick_replace import replace
 from peercron.core.reasons import coded_again, shortened, stored
 
 #: From this feature level on, the state stores problems, and the notices about them.

@@ -16,8 +16,8 @@ from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot, pack_flow
 from peercron.core.queries.runs import find_run
-from peercron.core.quick_replace import replace
 from peercron.core.reasons import stored
+from peercron.core.struct_rows import replace
 
 #: Values of `flow.overlap` with which a flow waits for earlier flows.
 _WAITING = frozenset({Overlap.QUEUE_ONE, Overlap.QUEUE_ALL})

@@ -1,13 +1,16 @@
-"""`quick_replace.replace` does what `dataclasses.replace` does."""
+"""A row with `as_struct` behaves like its dataclass."""
 
 from __future__ import annotations
 
 import dataclasses
+import typing
 
+import msgspec
 import pytest
 
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
-from peercron.core.quick_replace import replace
+from peercron.core.stored_format import level_of_field
+from peercron.core.struct_rows import replace
 
 ATTEMPT = Attempt(1, "id-a", 1, 7, AttemptState.ASSIGNED, 1_000)
 RUN = Run("uid/5", "uid", "default/job", 5, False, RunState.RUNNING, 5, (ATTEMPT,), reason="waits")
@@ -26,5 +29,17 @@ def test_the_row_itself_does_not_change() -> None:
 
 
 def test_an_unknown_field_is_refused() -> None:
-    with pytest.raises(KeyError):
+    with pytest.raises(TypeError):
         replace(RUN, no_such_field=1)
+
+
+def test_a_struct_keeps_the_methods_types_and_levels_of_its_dataclass() -> None:
+    assert isinstance(RUN, msgspec.Struct)
+    assert RUN.live_attempt == ATTEMPT
+    assert typing.get_type_hints(Run)["attempts"] == tuple[Attempt, ...]
+    assert {field.name: level_of_field(field) for field in dataclasses.fields(Attempt)}["cpu_ms"] == 3
+
+
+def test_a_struct_is_frozen() -> None:
+    with pytest.raises(AttributeError):
+        RUN.reason = "other"
