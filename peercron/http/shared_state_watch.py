@@ -7,13 +7,14 @@ from typing import Any
 
 from aiohttp import web
 
+from peercron.api.streams import NDJSON, SSE
 from peercron.core.cluster_state import Resource
 from peercron.http.auth import authorize_again
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK, STATE_FEED, node_of
 from peercron.http.request_parameters import fresh_state, query_duration_ms, query_integer
 from peercron.http.response import WAIT_MS, WAIT_MS_MAX, json_response
-from peercron.http.streaming import NDJSON, SSE, stream
+from peercron.http.streaming import stream
 from peercron.node.shared_state_feed import Batch, ChangeLine
 
 INDEX_DIGITS_MAX = 18

@@ -9,6 +9,7 @@ from typing import Protocol
 import msgspec
 from aiohttp import web
 
+from peercron.api.streams import SSE
 from peercron.core.cluster_state import Resource
 from peercron.errors import Compacted, NoLeader, PeercronError
 from peercron.http.auth import authorize_again
@@ -18,8 +19,6 @@ from peercron.http.interfaces import node_of
 COALESCE_S = 0.05
 #: After this time without a change, the stream sends its position. The client then knows that the stream is alive.
 HEARTBEAT_S = 5.0
-NDJSON = "application/x-ndjson"
-SSE = "text/event-stream"
 
 
 class Source(Protocol):

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from peercron.api.streams import EMBEDDED, SSE, EventSent
 from peercron.core.model.event_log import KINDS
 from peercron.http.openapi.operation import Content, Operation
 from peercron.http.openapi.parameters import integer, text
-from peercron.http.openapi.streams import EMBEDDED, EventSent
 from peercron.http.routes.events import LEADER
-from peercron.http.streaming import SSE
 
 _KIND: Final = f"({'|'.join((*KINDS, LEADER))})"
 OPERATIONS: Final = {

@@ -7,11 +7,10 @@ from typing import Annotated, Any, Final
 from msgspec import UNSET, Meta, UnsetType
 
 from peercron.api.field_types import DURATION, Base64, Count, Duration, JsonObject, Key, Number
+from peercron.api.streams import EMBEDDED, NDJSON, SSE, ChangeSent, KeyChange
 from peercron.core.limits import NUMBER_MAX
 from peercron.http.openapi.operation import ANYTHING, JSON, TEXT, Content, Operation, optional
 from peercron.http.openapi.parameters import flag, integer, text
-from peercron.http.openapi.streams import EMBEDDED, ChangeSent, KeyChange
-from peercron.http.streaming import NDJSON, SSE
 
 _BYTES: Final = "application/octet-stream"
 

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
+from peercron.api.streams import LEADER, SSE
 from peercron.config.fields import nearest
 from peercron.core.cluster_state import Resource
 from peercron.core.model.event_log import AUDIT, END_OF_COMMAND, KINDS, AuditLog, Event, EventLog, Position
@@ -19,13 +20,10 @@ from peercron.errors import Compacted
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import DEFAULT_NAMESPACE, READ_PARAMETERS, Route, fresh_state, query_integer
-from peercron.http.streaming import SSE, stream
+from peercron.http.streaming import stream
 
 #: Maximum number of events in a batch, so that a client that is far behind does not block the event loop.
 BATCH_MAX = 500
-#: Kind of the events about a new or lost leader. Each node sends such an event when it sees the change. These events
-#: are not in the log, so they have no id.
-LEADER = "leader"
 _ID = re.compile(r"(\d{1,18})(?:\.(\d{1,9}))?")
 
 

@@ -1,17 +1,19 @@
 """The items of streams: events, changes of keys, and the position and end of a stream."""
 
-from __future__ import annotations
-
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, NotRequired, TypedDict
 
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
+from peercron.api.endpoint import JSON
 from peercron.api.field_types import Base64, Count, Instant, JsonObject, Number
 from peercron.core.model.event_log import KINDS
-from peercron.http.openapi.operation import JSON
-from peercron.http.routes.events import LEADER
 
+NDJSON = "application/x-ndjson"
+SSE = "text/event-stream"
+#: Kind of the events about a new or lost leader. Each node sends such an event when it sees the change. These events
+#: are not in the log, so they have no id.
+LEADER = "leader"
 _KIND: Final = [*KINDS, LEADER]
 
 
@@ -32,27 +34,27 @@ class EventView(msgspec.Struct):
     name: str
 
 
-class KeyChange(JsonObject):
+class KeyChange(TypedDict):
     """A change of a key. A write has the new value as `value` (any JSON) or `base64`. A deletion has `deleted`."""
 
     key: str
     revision: Number
-    value: Any | UnsetType = UNSET
-    base64: Base64 | UnsetType = UNSET
-    deleted: Literal[True] | UnsetType = UNSET
+    value: NotRequired[Any]
+    base64: NotRequired[Base64]
+    deleted: NotRequired[Literal[True]]
 
 
-class StreamPlace(JsonObject):
+class StreamPlace(TypedDict):
     """The position of a stream.
 
     id: send this text as Last-Event-ID to continue from here
     """
 
     index: Count
-    id: str | UnsetType = UNSET
+    id: NotRequired[str]
 
 
-class Ending(JsonObject):
+class Ending(TypedDict):
     """Why a stream ended.
 
     index: only with the code `compacted`, which means that some changes were dropped; read the current state, then
@@ -61,10 +63,10 @@ class Ending(JsonObject):
 
     code: str
     detail: str
-    index: Count | UnsetType = UNSET
+    index: NotRequired[Count]
 
 
-class StreamEnd(JsonObject):
+class StreamEnd(TypedDict):
     """The last item of a stream that ended with an error."""
 
     error: Ending
