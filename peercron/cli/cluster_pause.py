@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from peercron.cli.options import common, options_of
-from peercron.cli.output import print_message
+from peercron.cli.output import print_message, print_record
 
 
 @click.command()
@@ -15,8 +15,11 @@ def pause() -> None:
 
     Slots that come due are skipped, and the ledger says why. Active runs continue. `peercron resume` ends the pause.
     """
+    from peercron.api import cluster as api
+    from peercron.api.endpoint import NoFields
+
     options = options_of()
-    options.post("/v1/cluster:pause")
+    print_record(options, options.call(api.PAUSE, NoFields()), (), name="cluster")
     print_message(options, "the cluster is paused: all slots are skipped until `peercron resume`")
 
 
@@ -28,6 +31,9 @@ def resume() -> None:
     Each job continues with its next slot. Slots that were skipped during the pause are not run later. Jobs that were
     paused with `job pause` stay paused.
     """
+    from peercron.api import cluster as api
+    from peercron.api.endpoint import NoFields
+
     options = options_of()
-    options.post("/v1/cluster:resume")
+    print_record(options, options.call(api.RESUME, NoFields()), (), name="cluster")
     print_message(options, "the cluster is resumed")

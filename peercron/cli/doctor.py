@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 import click
 
@@ -14,9 +14,9 @@ from peercron.cli.output import print_message, print_record, print_rows, uses_co
 from peercron.units import counted
 
 if TYPE_CHECKING:
+    from peercron.api.cluster import Diagnosis, FindingView, Status
+    from peercron.api.members import MemberView
     from peercron.core.doctor.finding import Finding
-
-Row = Mapping[str, Any]
 
 PATH = "/v1/doctor"
 #: Extra time to wait for the answer, on top of --timeout. A node needs several seconds to check 100,000 jobs.
@@ -40,8 +40,8 @@ def doctor() -> int:
     """
     options = options_of()
     connection = options.connection()
-    first = connection.request("GET", PATH, answer_s=ANSWER_S).json
-    status = connection.request("GET", "/v1/status").json
+    first: Diagnosis = connection.request("GET", PATH, answer_s=ANSWER_S).json
+    status: Status = connection.request("GET", "/v1/status").json
     members = [row for row in status["members"] if row["state"] not in _NOT_MEMBERS]
     checked = list(_check_members(options, members, first["node"]))
     answers = [first, *(answer for answer, _ in checked if answer is not None)]
@@ -66,7 +66,7 @@ def doctor() -> int:
     return DEGRADED if degraded else OK
 
 
-def _print_findings(options: Options, findings: list[Row]) -> None:
+def _print_findings(options: Options, findings: list[FindingView]) -> None:
     for finding in findings:
         severity = f"{finding['severity']:<8}"
         if uses_colors(options):
@@ -76,13 +76,15 @@ def _print_findings(options: Options, findings: list[Row]) -> None:
         print_message(options, f"          → {finding['advice']}")
 
 
-def _count(findings: list[Row]) -> str:
+def _count(findings: list[FindingView]) -> str:
     counts = [(sum(finding["severity"] == severity for finding in findings), severity) for severity in SEVERITIES]
     words = [counted(count, word, word if word == "critical" else "") for count, word in counts if count]
     return ", ".join(words) or "nothing found"
 
 
-def _check_members(options: Options, members: list[Row], asked: str) -> Iterable[tuple[Row | None, list[Finding]]]:
+def _check_members(
+    options: Options, members: list[MemberView], asked: str
+) -> Iterable[tuple[Diagnosis | None, list[Finding]]]:
     """Check all members in parallel. Returns (report, findings) for each member.
 
     The report is the member's own diagnosis, or None if it sent none. The findings describe failures to reach or ask
@@ -96,7 +98,7 @@ def _check_members(options: Options, members: list[Row], asked: str) -> Iterable
         return list(pool.map(lambda row: _check_member(options, row, ask=row["name"] != asked), members))
 
 
-def _check_member(options: Options, row: Row, *, ask: bool) -> tuple[Row | None, list[Finding]]:
+def _check_member(options: Options, row: MemberView, *, ask: bool) -> tuple[Diagnosis | None, list[Finding]]:
     found = _check_peer_port(row)
     if not ask or not row.get("http"):
         return None, found
@@ -106,7 +108,7 @@ def _check_member(options: Options, row: Row, *, ask: bool) -> tuple[Row | None,
     return report, found + problems
 
 
-def _ask_member(options: Options, row: Row) -> tuple[Row | None, list[Finding]]:
+def _ask_member(options: Options, row: MemberView) -> tuple[Diagnosis | None, list[Finding]]:
     from peercron.client import Connection
     from peercron.core.doctor.finding import critical, note
     from peercron.errors import PeercronError, Unreachable
@@ -127,7 +129,7 @@ def _ask_member(options: Options, row: Row) -> tuple[Row | None, list[Finding]]:
         return None, [note("not_asked", where, what, "run `peercron doctor --addr` with the address of this node")]
 
 
-def _unreachable(row: Row, finding: Finding) -> Finding:
+def _unreachable(row: MemberView, finding: Finding) -> Finding:
     """Return a single finding for a member whose peer port and HTTP port are both unreachable."""
     from peercron.core.doctor.finding import critical
 
@@ -135,7 +137,7 @@ def _unreachable(row: Row, finding: Finding) -> Finding:
     return critical("unreachable", finding.where, what, "start the node; if it runs, see its log")
 
 
-def _check_peer_port(row: Row) -> list[Finding]:
+def _check_peer_port(row: MemberView) -> list[Finding]:
     """Try to connect to the member's peer port. Returns a finding if that fails."""
     from peercron.core.doctor.finding import critical, note
     from peercron.net.address import split_address
@@ -153,7 +155,7 @@ def _check_peer_port(row: Row) -> list[Finding]:
     return []
 
 
-def leader_differences(answers: list[Row]) -> list[Finding]:
+def leader_differences(answers: list[Diagnosis]) -> list[Finding]:
     """Return a finding if the nodes do not name the same leader."""
     from peercron.core.doctor.finding import warning
 
@@ -169,11 +171,11 @@ def leader_differences(answers: list[Row]) -> list[Finding]:
     return []
 
 
-def zone_differences(answers: list[Row]) -> list[Finding]:
+def zone_differences(answers: list[Diagnosis]) -> list[Finding]:
     """Return a finding if the nodes have different releases of the time zone data."""
     from peercron.core.doctor.finding import warning
 
-    releases = {answer["node"]: answer["tzdata"] for answer in answers if "tzdata" in answer}
+    releases = {answer["node"]: answer["tzdata"] for answer in answers if answer.get("tzdata")}
     if len(set(releases.values())) < 2:
         return []
     named = ", ".join(f"{node}: {release}" for node, release in sorted(releases.items()))

@@ -2,50 +2,49 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 import click
 
 from peercron.cli.completion import named
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
-from peercron.cli.output import Column, Row, print_message, print_record, print_rows, short_duration
-from peercron.cli.route_paths import resource_path
+from peercron.cli.output import Column, print_message, print_record, print_rows, short_duration
+from peercron.client.request_encoding import checked_name
+
+if TYPE_CHECKING:
+    from peercron.api.members import MemberList, MemberView
 
 
-def _value(key: str, unit: str = "", *, signed: bool = False) -> Any:
-    def text(row: Row) -> str:
-        value = row.get(key)
-        if value is None or value == "":
-            return "–"
-        if isinstance(value, float):
-            return f"{value:.1f}{unit}"
-        return f"{value:+}{unit}" if signed else f"{value}{unit}"
-
-    return text
+def _text(value: str | float | None, unit: str = "", *, signed: bool = False) -> str:
+    if value is None or value == "":
+        return "–"
+    if isinstance(value, float):
+        return f"{value:.1f}{unit}"
+    return f"{value:+}{unit}" if signed else f"{value}{unit}"
 
 
-def _state(row: Row) -> str:
+def _state(row: MemberView) -> str:
     state = str(row.get("state") or "–")
-    if row.get("silent_ms"):
-        state = f"{state} for {short_duration(row['silent_ms'])}"
+    if silent_ms := row.get("silent_ms"):
+        state = f"{state} for {short_duration(silent_ms)}"
     return f"{state}, drained" if row.get("drained") else state
 
 
 #: Columns of `member list`. `peercron status` also uses them, and `peercron top` uses some of them.
-COLUMNS = (
-    Column("NODE", _value("name")),
-    Column("ADDRESS", _value("address")),
-    Column("HTTP", _value("http"), wide=True),
-    Column("DC", _value("dc")),
-    Column("ROLE", _value("role")),
+COLUMNS: tuple[Column[MemberView], ...] = (
+    Column("NODE", lambda row: _text(row["name"])),
+    Column("ADDRESS", lambda row: _text(row["address"])),
+    Column("HTTP", lambda row: _text(row.get("http")), wide=True),
+    Column("DC", lambda row: _text(row.get("dc"))),
+    Column("ROLE", lambda row: _text(row["role"])),
     Column("STATE", _state),
-    Column("APPLIED", _value("applied")),
-    Column("BEHIND", _value("behind")),
-    Column("RTT", _value("rtt_ms", " ms")),
-    Column("CLOCK", _value("clock_ms", " ms", signed=True)),
-    Column("RUNNING", _value("running")),
-    Column("VERSION", _value("version")),
-    Column("LEVEL", _value("level"), wide=True),
+    Column("APPLIED", lambda row: _text(row.get("applied"))),
+    Column("BEHIND", lambda row: _text(row.get("behind"))),
+    Column("RTT", lambda row: _text(row.get("rtt_ms"), " ms")),
+    Column("CLOCK", lambda row: _text(row.get("clock_ms"), " ms", signed=True)),
+    Column("RUNNING", lambda row: _text(row.get("running"))),
+    Column("VERSION", lambda row: _text(row.get("version"))),
+    Column("LEVEL", lambda row: _text(row.get("level")), wide=True),
 )
 
 
@@ -62,7 +61,8 @@ def list_members() -> None:
     BEHIND is the number of log entries that a member has not received yet.
     """
     options = options_of()
-    print_rows(options, options.get("/v1/members")["members"], COLUMNS)
+    listed: MemberList = options.get("/v1/members")
+    print_rows(options, listed["members"], COLUMNS)
 
 
 @member.command(
@@ -82,12 +82,13 @@ def add(address: str, role: str | None, name: str | None) -> None:
 
     HOST:PORT is the address at which the other members reach the node.
     """
+    from peercron.api import members as api
+
     options = options_of()
-    body = {"address": address} | ({"role": role} if role else {}) | ({"name": name} if name else {})
-    row = options.post("/v1/members", body)
+    row = options.call(api.ADD, api.InviteBody(address, "witness" if role == "witness" else "voter", name or ""))
     if not options.for_people:
         print_record(options, row, (), name="address")
-    elif row["state"] == "invited":
+    elif "command" in row:
         print_message(options, f"{row['address']} is invited as {row['role']}. Start the node there:\n")
         print_message(options, f"  {row['command']}")
     else:
@@ -103,9 +104,12 @@ def remove(name: str, yes: bool) -> None:
 
     The node stops, and other nodes take over its runs. A leader first transfers its leadership.
     """
+    from peercron.api import members as api
+    from peercron.api.endpoint import NoQuery
+
     options = options_of()
     confirm(f"remove {name} from the cluster?", yes=yes)
-    answer = options.connection().request("DELETE", resource_path("members", name)).json
+    answer = options.call(api.REMOVE, NoQuery(), {"name": checked_name("member", name)})
     if not options.for_people:
         print_record(options, answer, (), name="removed" if "removed" in answer else "uninvited")
     elif "removed" in answer:
@@ -120,8 +124,10 @@ def remove(name: str, yes: bool) -> None:
 @common()
 def transfer(name: str | None) -> None:
     """Transfer leadership to NAME. Without NAME, another voter with an up-to-date log is chosen."""
+    from peercron.api import members as api
+
     options = options_of()
-    answer = options.post("/v1/leader:transfer", {"to": name} if name else None)
+    answer = options.call(api.TRANSFER, api.TransferBody(name or None))
     if not options.for_people:
         print_record(options, answer, (), name="leader")
     print_message(options, f"{answer['leader']} is the leader")
@@ -132,7 +138,7 @@ def transfer(name: str | None) -> None:
 @common()
 def drain(name: str) -> None:
     """Start no new runs on a member. Its active runs continue. `undrain` allows new runs again."""
-    _change(options_of(), name, "drain", "is drained and gets no new runs")
+    _change(options_of(), name, is_drained=True)
 
 
 @member.command()
@@ -140,12 +146,15 @@ def drain(name: str) -> None:
 @common()
 def undrain(name: str) -> None:
     """Let a drained member get new runs again."""
-    _change(options_of(), name, "undrain", "gets new runs again")
+    _change(options_of(), name, is_drained=False)
 
 
-def _change(options: Options, name: str, action: str, result: str) -> None:
-    row = options.post(resource_path("members", name, f":{action}"))
+def _change(options: Options, name: str, *, is_drained: bool) -> None:
+    from peercron.api import members as api
+    from peercron.api.endpoint import NoQuery
+
+    row = options.call(api.DRAIN if is_drained else api.UNDRAIN, NoQuery(), {"name": checked_name("member", name)})
     if not options.for_people:
         print_record(options, row, (), name="name")
-    running = row.get("running")
-    print_message(options, f"{row.get('name', name)} {result}" + (f"; runs still active: {running}" if running else ""))
+    running, result = row.get("running"), "is drained and gets no new runs" if is_drained else "gets new runs again"
+    print_message(options, f"{row['name']} {result}" + (f"; runs still active: {running}" if running else ""))

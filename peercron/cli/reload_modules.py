@@ -3,17 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING
 
 import click
 
 from peercron.cli.errors import FAILED, OK
 from peercron.cli.options import common, options_of
-from peercron.cli.output import Column, Row, print_record, print_rows
+from peercron.cli.output import Column, print_record, print_rows
+
+if TYPE_CHECKING:
+    from peercron.api.module_reload import ReloadedModule, ReloadedNode
+
+    class _Row(ReloadedModule):
+        node: str
+
 
 #: Added to the request timeout, because the nodes respond only after they have imported the modules.
 ANSWER_S = 100.0
-COLUMNS = (
+COLUMNS: tuple[Column[_Row], ...] = (
     Column("NODE", lambda row: row["node"]),
     Column("MODULE", lambda row: row["module"] or "–"),
     Column("JOBS", lambda row: "–" if row["problem"] else str(row["jobs"])),
@@ -32,9 +39,10 @@ def reload_modules(node: str | None) -> int:
 
     Exit codes: 0 if all modules were imported, 1 if a module or a node failed.
     """
+    from peercron.api import module_reload as api
+
     options = options_of()
-    body = {"node": node} if node else {}
-    answer: dict[str, Any] = options.connection().request("POST", "/v1/modules:reload", body, answer_s=ANSWER_S).json
+    answer = options.call(api.RELOAD, api.ReloadBody(node or None), answer_s=ANSWER_S)
     rows = list(_rows(answer["nodes"]))
     if options.for_people or options.output in ("jsonl", "name"):
         print_rows(options, rows, COLUMNS, name="node")
@@ -43,8 +51,9 @@ def reload_modules(node: str | None) -> int:
     return FAILED if any(row["problem"] for row in rows) else OK
 
 
-def _rows(nodes: list[Row]) -> Iterator[Row]:
+def _rows(nodes: list[ReloadedNode]) -> Iterator[_Row]:
     """Yield a row for each module, and one for each node without modules."""
     for node in nodes:
-        modules = node["modules"] or [{"module": "", "jobs": 0, "problem": node["problem"]}]
-        yield from ({"node": node["node"], **module} for module in modules)
+        nothing: ReloadedModule = {"module": "", "jobs": 0, "problem": node["problem"]}
+        for module in node["modules"] or [nothing]:
+            yield {"node": node["node"], **module}

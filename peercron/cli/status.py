@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -12,6 +12,10 @@ from peercron.cli.members import COLUMNS
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_message, print_record, print_rows
 from peercron.units import counted
+
+if TYPE_CHECKING:
+    from peercron.api.cluster import Status
+    from peercron.api.members import MemberView
 
 _VOTING = frozenset({"voter", "witness"})
 #: A member in one of these states is either the node that answered, or reachable from that node.
@@ -29,7 +33,7 @@ def status() -> int:
     """
     options = options_of()
     # Any node answers this request, even without a leader. So --stale (in `read_params`) would change nothing.
-    cluster = options.connection().request("GET", "/v1/status").json
+    cluster: Status = options.connection().request("GET", "/v1/status").json
     if not options.for_people:
         print_record(options, cluster, (), name="cluster")
         return _status_code(cluster)
@@ -38,7 +42,7 @@ def status() -> int:
     if cluster.get("paused"):
         print_message(options, "paused   slots of all jobs are skipped until `peercron resume`")
     print_message(options, "")
-    columns: tuple[Column, ...] = COLUMNS
+    columns: tuple[Column[MemberView], ...] = COLUMNS
     if options.output == "wide":
         # Like the other columns, the checks show the view of the node that answers. So a stale read is enough.
         checks = summary_by_node(options.connection().request("GET", "/v1/health?consistency=stale").json["health"])
@@ -49,13 +53,13 @@ def status() -> int:
     return _status_code(cluster)
 
 
-def _status_code(cluster: dict[str, Any]) -> int:
+def _status_code(cluster: Status) -> int:
     if cluster["leader"] is None:
         return UNREACHABLE
     return OK if cluster["healthy"] else DEGRADED
 
 
-def _summary(cluster: dict[str, Any]) -> tuple[str, ...]:
+def _summary(cluster: Status) -> tuple[str, ...]:
     if cluster["leader"] is None:
         reached = {m["name"] for m in cluster["members"] if m["role"] in _VOTING and m["state"] in _REACHABLE}
         reachable = f"this node reaches {len(reached)} of {counted(cluster['voters'], 'voter')}"
@@ -67,7 +71,7 @@ def _summary(cluster: dict[str, Any]) -> tuple[str, ...]:
         )
     active = sum(member["state"] in ("leader", "follower") for member in cluster["members"])
     health = "healthy" if cluster["healthy"] else "degraded"
-    zones = f"   time zone data {cluster['tzdata']}" if "tzdata" in cluster else ""
+    zones = f"   time zone data {cluster['tzdata']}" if cluster.get("tzdata") else ""
     failures = counted(cluster["survives"], "more failure")
     return (
         f"cluster  {cluster['cluster']}   {health}   {active}/{counted(cluster['voters'], 'voter')}   "

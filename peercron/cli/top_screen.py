@@ -125,7 +125,7 @@ def _head(address: str, overview: Row) -> list[RenderableType]:
 
 def _members(members: Sequence[Row]) -> Table:
     shown = ("NODE", "DC", "ROLE", "STATE", "BEHIND", "RTT", "CLOCK", "RUNNING", "VERSION")
-    columns = [(column.title, column.text) for column in COLUMNS if column.title in shown]
+    columns: list[Any] = [(column.title, column.text) for column in COLUMNS if column.title in shown]
     return _table("", columns, members, len(members))
 
 

@@ -6,9 +6,12 @@ import os
 from collections.abc import AsyncGenerator, Sequence
 from types import TracebackType
 
+from peercron.api import cluster
+from peercron.api.endpoint import NoQuery
 from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.connection import AsyncConnection
 from peercron.client.default_addresses import application_addresses
+from peercron.client.endpoints import call
 from peercron.client.events import stream_events
 from peercron.client.jobs import Jobs
 from peercron.client.json_types import EventView, Status
@@ -98,8 +101,7 @@ class Client:
 
     async def status(self) -> Status:
         """Return the leader, the quorum and the members of the cluster. Works without a leader."""
-        answer: Status = (await self._connection.request("GET", "/v1/status")).json
-        return answer
+        return await call(self._connection, cluster.STATUS, NoQuery())
 
     def events(
         self, *, after: str | None = None, kinds: Sequence[str] = (), name: str = ""

@@ -7,58 +7,9 @@ from __future__ import annotations
 
 from typing import NotRequired, TypedDict
 
+from peercron.api.cluster import Status as Status
+from peercron.api.members import MemberView as MemberView
 from peercron.text.json_conversion import JsonValue
-
-
-class MemberView(TypedDict):
-    """A member of the cluster, a node that is invited to join, or a removed member."""
-
-    name: str
-    id: str | None
-    address: str
-    role: str
-    state: NotRequired[str]
-    http: NotRequired[str | None]
-    dc: NotRequired[str]
-    tags: NotRequired[dict[str, str]]
-    drained: NotRequired[bool]
-    session: NotRequired[int | None]
-    session_open: NotRequired[bool]
-    applied: NotRequired[int | None]
-    behind: NotRequired[int | None]
-    silent_ms: NotRequired[int | None]
-    rtt_ms: NotRequired[float | None]
-    clock_ms: NotRequired[int | None]
-    running: NotRequired[int]
-    runs_max: NotRequired[int]
-    version: NotRequired[str | None]
-    level: NotRequired[int | None]
-    open: NotRequired[bool]
-    since: NotRequired[str]
-    expired_at: NotRequired[str | None]
-
-
-class Status(TypedDict):
-    """The state of the cluster as seen by the node that answered."""
-
-    cluster: str
-    node: str
-    runs_as: str
-    healthy: bool
-    leader: str | None
-    term: int
-    index: int
-    level: int
-    tzdata: str
-    voters: int
-    quorum: int
-    survives: int
-    halted: str | None
-    paused: bool
-    notes: list[str]
-    note_codes: list[str]
-    members: list[MemberView]
-    scopes: NotRequired[list[str]]
 
 
 class AttemptView(TypedDict):

@@ -17,10 +17,10 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 from prometheus_client.core import Metric
 
+from peercron.api.cluster import Status
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_statistics import Statistics
 from peercron.metrics.cluster import cluster_metrics
@@ -48,7 +48,7 @@ def all_metrics(node: NodePort, now_ms: int, certificates: NodeCertificates | No
     ]
 
 
-def _node(node: NodePort, status: dict[str, Any]) -> Iterator[Metric]:
+def _node(node: NodePort, status: Status) -> Iterator[Metric]:
     build = (__version__, platform.python_version(), node.name, status["cluster"])
     labels = ("version", "python", "node", "cluster")
     yield gauges("peercron_build_info", "Versions and names, as labels. The value is always 1.", labels, {build: 1})
@@ -74,7 +74,7 @@ def _free_bytes(path: Path) -> float | None:
     return None
 
 
-def _consensus(node: NodePort, current: Gauges, status: dict[str, Any], now_ms: int) -> Iterator[Metric]:
+def _consensus(node: NodePort, current: Gauges, status: Status, now_ms: int) -> Iterator[Metric]:
     yield gauge("peercron_has_leader", "1 if this node knows a leader.", node.leader() is not None)
     yield gauge("peercron_is_leader", "1 if this node is the leader.", current.leads)
     yield gauge(
@@ -146,18 +146,18 @@ def _clock(current: Gauges) -> Iterator[Metric]:
     )
 
 
-def _members(state: ClusterState, status: dict[str, Any], *, leads: bool) -> Iterator[Metric]:
+def _members(state: ClusterState, status: Status, *, leads: bool) -> Iterator[Metric]:
     members = status["members"]
-    states = Counter(row["state"] for row in members)
+    states: Counter[str] = Counter(row["state"] for row in members)
     yield gauges("peercron_members", "Members by state, as this node sees them.", ("state",), by_one_label(states))
-    behind = {row["name"]: row["behind"] for row in members if leads and row.get("behind") is not None}
+    behind = {row["name"]: count for row in members if leads and (count := row.get("behind")) is not None}
     yield gauges(
         "peercron_member_behind_entries",
         "Committed entries that the member has not confirmed yet. Only the leader has these samples.",
         ("member",),
         by_one_label(behind),
     )
-    rtt = {row["name"]: row["rtt_ms"] / MS_PER_S for row in members if leads and row.get("rtt_ms") is not None}
+    rtt = {row["name"]: ms / MS_PER_S for row in members if leads and (ms := row.get("rtt_ms")) is not None}
     yield gauges(
         "peercron_member_rtt_seconds",
         "Round-trip time to the member. Only the leader has these samples.",

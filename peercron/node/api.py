@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
+from peercron.api.cluster import Status
 from peercron.config.settings import Settings
 from peercron.core.apply.idempotency import LEVEL as ONCE_LEVEL
 from peercron.core.cluster_state import ClusterState, Resource
@@ -148,7 +149,7 @@ class NodeApi:
         async with self._importing:
             return await JobImports(self, self._node.supervisor, self._node.import_problems).run(renew_workers=True)
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> Status:
         status = self._node.status.status()
         if problem := self._node.slices.clock_problem:
             status["notes"].append(f"this node starts no jobs in mode slice: {problem}")

@@ -9,8 +9,10 @@ from __future__ import annotations
 import os
 import pwd
 from collections.abc import Callable, Iterable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, overload
 
+from peercron.api.cluster import Status
+from peercron.api.members import MemberState, MemberView
 from peercron.consensus.clock_offsets import MovedClock
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
@@ -104,7 +106,7 @@ class ClusterStatus:
         self._received = {member: MemberStatus(*status[:4]) for member, *status in body}
         self._received_s = now_s
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> Status:
         """Return the body of GET /v1/status: members, leader, and how many more voters may fail."""
         replica, now_s = self._driver.replica, self._now_s()
         kernel = replica.kernel
@@ -136,6 +138,10 @@ class ClusterStatus:
             "members": [*members, *self._removed(), *map(_invited, self._state().invitations.values())],
         }
 
+    @overload
+    def name_of(self, member: str) -> str: ...
+    @overload
+    def name_of(self, member: str | None) -> str | None: ...
     def name_of(self, member: str | None) -> str | None:
         """Return the name of the member with this id, or the id if the member is unknown."""
         if member is None:
@@ -185,7 +191,7 @@ class ClusterStatus:
                 statuses[peer] = MemberStatus(None, None, None, int(self._last_seen.silent_s(peer, now_s) * 1000))
         return statuses
 
-    def _member(self, seat: Seat, statuses: dict[str, MemberStatus], leader: str | None) -> dict[str, Any]:
+    def _member(self, seat: Seat, statuses: dict[str, MemberStatus], leader: str | None) -> MemberView:
         state = self._state()
         row = state.members.get(seat.id)
         silent_ms = int(self._last_seen.silent_s(seat.id, self._now_s()) * 1000)
@@ -213,7 +219,7 @@ class ClusterStatus:
             "level": row.info.level if row else None,
         }
 
-    def _state_of(self, seat: Seat, leader: str | None, match: int | None, *, fresh: bool) -> str:
+    def _state_of(self, seat: Seat, leader: str | None, match: int | None, *, fresh: bool) -> MemberState:
         is_self = seat.id == self._driver.replica.me
         if self._driver.halt_reason is not None and is_self:
             return "halted"
@@ -228,17 +234,23 @@ class ClusterStatus:
         # Without a leader no node knows the state of all members, but this node knows its own connections.
         return "up" if is_self else "connected" if seat.id in self._driver.connected else "unreachable"
 
-    def _removed(self) -> list[dict[str, Any]]:
+    def _removed(self) -> list[MemberView]:
         """Return rows for removed members whose session is still open. Their attempts may still run."""
         state, seats = self._state(), {seat.id for seat in self.seats}
         removed = [row for row in state.members.values() if row.info.id not in seats and row.open]
         return [
-            {"name": row.info.name, "id": row.info.id, "address": row.info.address, "role": str(row.info.role)}
-            | {"state": "removed", "running": len(state.live_attempts.get(row.info.id, ()))}
+            {
+                "name": row.info.name,
+                "id": row.info.id,
+                "address": row.info.address,
+                "role": str(row.info.role),
+                "state": "removed",
+                "running": len(state.live_attempts.get(row.info.id, ())),
+            }
             for row in removed
         ]
 
-    def _notes(self, members: list[dict[str, Any]]) -> list[Note]:
+    def _notes(self, members: list[MemberView]) -> list[Note]:
         """Return the notes for operators: what is wrong with the cluster or this node."""
         notes: list[Note] = []
         replica = self._driver.replica
@@ -249,8 +261,8 @@ class ClusterStatus:
         if warning := two_voters_warning(self.seats):
             notes.append(Note("two_voters", warning))
         for member in members:
-            if (member["silent_ms"] or 0) >= SILENCE_NOTED_MS:
-                silence = format_duration(member["silent_ms"] // 1000 * 1000)
+            if (silent_ms := member["silent_ms"] or 0) >= SILENCE_NOTED_MS:
+                silence = format_duration(silent_ms // 1000 * 1000)
                 notes.append(Note("member_unreachable", f"{member['name']} has been unreachable for {silence}"))
         if replica.clocks.suspect:
             off_ms = replica.clocks.deviation_ms()
@@ -295,7 +307,7 @@ def two_voters_warning(seats: Iterable[Seat]) -> str:
     return f"{two}: if either fails, only jobs in mode slice still run"
 
 
-def _invited(invitation: Invitation) -> dict[str, Any]:
+def _invited(invitation: Invitation) -> MemberView:
     """Return the member row of an invited node that has not joined yet."""
     return {
         "name": invitation.name,

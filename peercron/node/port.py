@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Protocol
 
+from peercron.api.cluster import Status
 from peercron.config.settings import Settings
 from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done
@@ -126,7 +127,7 @@ class NodePort(Protocol):
         """
         ...
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> Status:
         """Return the status of the cluster as this node sees it, as JSON. Works without a leader."""
         ...
 

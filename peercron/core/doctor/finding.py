@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from peercron.api.cluster import FindingView
 
 
 class Severity(StrEnum):
@@ -29,7 +32,7 @@ class Finding:
     advice: str
 
     @property
-    def view(self) -> dict[str, Any]:
+    def view(self) -> FindingView:
         """Return the finding as JSON."""
         return {
             "severity": self.severity.value,

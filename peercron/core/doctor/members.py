@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.doctor.finding import Finding, critical, note, warning
@@ -11,7 +11,10 @@ from peercron.core.feature_level import LEVEL, members_behind
 from peercron.core.reasons import words
 from peercron.units import counted, span
 
-Row = Mapping[str, Any]
+if TYPE_CHECKING:
+    from peercron.api.cluster import Status
+    from peercron.api.members import MemberView
+
 
 #: Time without contact after which a member is unlikely to come back by itself.
 DEAD_MS: Final = 600_000
@@ -23,7 +26,7 @@ INVITED_LONG_MS: Final = 3_600_000
 VOTING: Final = ("voter", "witness")
 
 
-def of_cluster(status: Row, state: ClusterState) -> Iterator[Finding]:
+def of_cluster(status: Status, state: ClusterState) -> Iterator[Finding]:
     """Yield the findings on the cluster. `status` is the status JSON of one node."""
     if status["leader"] is None:
         notes = dict(zip(status.get("note_codes", ()), status.get("notes", ()), strict=False))
@@ -39,7 +42,7 @@ def of_cluster(status: Row, state: ClusterState) -> Iterator[Finding]:
     yield from _versions(status, state)
 
 
-def of_members(status: Row, state: ClusterState, now_ms: int) -> Iterator[Finding]:
+def of_members(status: Status, state: ClusterState, now_ms: int) -> Iterator[Finding]:
     """Yield the findings on members and on old invitations. `status` is the status JSON of one node."""
     for row in status["members"]:
         if row["state"] == "invited":
@@ -55,7 +58,7 @@ def of_members(status: Row, state: ClusterState, now_ms: int) -> Iterator[Findin
             yield note("invited_long", f"node {node}", what, advice)
 
 
-def _member(row: Row, *, has_leader: bool) -> Iterator[Finding]:
+def _member(row: MemberView, *, has_leader: bool) -> Iterator[Finding]:
     name, where = row["name"], f"node {row['name']}"
     silent_ms = row.get("silent_ms") or 0
     if row["state"] == "unreachable" and silent_ms >= DEAD_MS:
@@ -76,14 +79,14 @@ def _member(row: Row, *, has_leader: bool) -> Iterator[Finding]:
         yield warning("member_behind", where, what, "it catches up by itself; if not, check its disk and its load")
 
 
-def _drained(row: Row) -> Finding:
+def _drained(row: MemberView) -> Finding:
     running = row.get("running") or 0
     attempts = f"with {counted(running, 'attempt')} still running there" if running else "and nothing runs there"
     advice = f"when its maintenance is over: peercron member undrain {row['name']}"
     return (note if running else warning)("member_drained", f"node {row['name']}", f"drained, {attempts}", advice)
 
 
-def _voters(status: Row) -> Iterator[Finding]:
+def _voters(status: Status) -> Iterator[Finding]:
     roles = [
         row["role"] for row in status["members"] if row["role"] in VOTING and row["state"] not in ("invited", "removed")
     ]
@@ -103,11 +106,11 @@ def _voters(status: Row) -> Iterator[Finding]:
         yield note("even_voters", "cluster", what, "peercron member add HOST:PORT --role witness, or remove a voter")
 
 
-def _versions(status: Row, state: ClusterState) -> Iterator[Finding]:
+def _versions(status: Status, state: ClusterState) -> Iterator[Finding]:
     versions: dict[str, list[str]] = {}
     for row in status["members"]:
-        if row.get("version"):
-            versions.setdefault(row["version"], []).append(row["name"])
+        if version := row.get("version"):
+            versions.setdefault(version, []).append(row["name"])
     if len(versions) > 1:
         listed = "; ".join(f"{version}: {', '.join(names)}" for version, names in sorted(versions.items()))
         advice = "finish the upgrade: one node after another"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime, timedelta
-from typing import Any, overload
+from typing import TYPE_CHECKING, Any, overload
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import ALONE
@@ -21,6 +21,9 @@ from peercron.core.queries.queue_item_runs import item_of
 from peercron.core.queries.runs import find_entry, find_run, run_of_shard
 from peercron.core.reasons import code_of, words
 from peercron.core.reasons.outcomes import outcome_code
+
+if TYPE_CHECKING:
+    from peercron.api.members import MemberView
 
 #: The Unix epoch. It is a naive datetime, because `isoformat` would otherwise append "+00:00" to each timestamp.
 _EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001
@@ -209,7 +212,7 @@ def ledger_view(state: ClusterState, entry: LedgerEntry) -> dict[str, Any]:
     }
 
 
-def member_view(state: ClusterState, member: Member) -> dict[str, Any]:
+def member_view(state: ClusterState, member: Member) -> MemberView:
     """Return the JSON of a member, from the replicated state alone."""
     info = member.info
     return {

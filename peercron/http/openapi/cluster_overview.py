@@ -6,11 +6,11 @@ from typing import Any, Final
 
 from msgspec import UNSET, UnsetType
 
+from peercron.api.cluster import Status
 from peercron.api.field_types import Count, Instant, JsonObject, Key, Number
 from peercron.core.limits import JOBS_MAX
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
-from peercron.http.openapi.cluster import Status
 from peercron.http.openapi.locks import LockView
 from peercron.http.openapi.operation import Operation
 from peercron.http.openapi.parameters import integer, text

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from peercron.api.streams import EMBEDDED, SSE, EventSent
+from peercron.api.streams import EMBEDDED, LEADER, SSE, EventSent
 from peercron.core.model.event_log import KINDS
 from peercron.http.openapi.operation import Content, Operation
 from peercron.http.openapi.parameters import integer, text
-from peercron.http.routes.events import LEADER
 
 _KIND: Final = f"({'|'.join((*KINDS, LEADER))})"
 OPERATIONS: Final = {

@@ -5,24 +5,16 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 from importlib import resources
-from types import MappingProxyType
 from typing import Final
 
 from aiohttp import web
 
+from peercron.api import dashboard as api
+from peercron.api.endpoint import NoQuery
+from peercron.http.endpoints import serves_response
 from peercron.http.errors import BadRequest
-from peercron.http.request_parameters import Route
 from peercron.http.response import cacheable_response, content_etag
 
-#: File extension -> content type. Other files are not served.
-CONTENT_TYPES: Final = MappingProxyType(
-    {
-        "html": "text/html",
-        "css": "text/css",
-        "js": "text/javascript",
-        "svg": "image/svg+xml",
-    }
-)
 #: The browser may load files from this node only, send requests to this node only, and run no inline script.
 SECURITY_POLICY: Final = "; ".join(
     [
@@ -66,18 +58,20 @@ def _read_files() -> dict[str, DashboardFile]:
     folder = resources.files("peercron.http").joinpath("ui")
     files = {}
     for path in folder.iterdir():
-        content_type = CONTENT_TYPES.get(path.name.rpartition(".")[2])
+        content_type = api.CONTENT_TYPES.get(path.name.rpartition(".")[2])
         if content_type is not None:
             files[path.name] = DashboardFile(content_type, body := path.read_bytes(), content_etag(body))
     return files
 
 
-async def page(request: web.Request) -> web.Response:
+@serves_response(api.PAGE)
+async def page(request: web.Request, _: NoQuery) -> web.Response:
     """Open the dashboard. Needs no leader and no token: the page asks for a token if the cluster requires one."""
     return await _send_file(request, "index.html")
 
 
-async def file(request: web.Request) -> web.Response:
+@serves_response(api.FILE)
+async def file(request: web.Request, _: NoQuery) -> web.Response:
     """Read a file of the dashboard: a script, a style sheet or an icon."""
     return await _send_file(request, request.match_info["file"])
 
@@ -93,9 +87,3 @@ async def _send_file(request: web.Request, name: str) -> web.Response:
     if response.status == 200:
         response.enable_compression()  # compression makes the files three times smaller
     return response
-
-
-ROUTES = (
-    Route("GET", "/", page, None),
-    Route("GET", "/ui/{file:[a-z_]+[.][a-z]+}", file, None),
-)

@@ -4,42 +4,37 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 from aiohttp import web
 
+from peercron.api import cluster as api
 from peercron.core.doctor.alerts import of_channels, of_missing_channels, of_problems
 from peercron.core.doctor.finding import Finding, Severity
 from peercron.core.doctor.flows import of_flows
 from peercron.core.doctor.jobs import of_full_nodes, of_job, of_waiting
 from peercron.core.doctor.members import of_cluster, of_members
 from peercron.core.doctor.queues_and_locks import of_lock, of_queues
-from peercron.core.model.tokens import Scope
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.doctor.certificates import certificate_findings
 from peercron.doctor.node import node_findings
-from peercron.http.errors import BadRequest
+from peercron.http.endpoints import serves
 from peercron.http.interfaces import BACKGROUND, CERTIFICATES, CLOCK, node_of
-from peercron.http.request_parameters import Route
-from peercron.http.response import json_response
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.port import NodePort
 
 #: Maximum number of listed findings of one check. If there are more, one additional finding says how many more.
 FINDINGS_PER_CHECK: Final = 20
-SCOPES: Final = ("all", "node")
 
 
-async def doctor(request: web.Request) -> web.Response:
+@serves(api.DOCTOR)
+async def doctor(request: web.Request, query: api.DoctorQuery) -> api.Diagnosis:
     """Report what is wrong with the cluster, the worst first. ?scope=node reports only about the answering node."""
-    scope = request.query.get("scope", "all")
-    if scope not in SCOPES:
-        raise BadRequest("query.scope", f"{scope!r}: must be {' or '.join(SCOPES)}")
     node, now_ms = node_of(request), request.app[CLOCK].wall_ms()
     findings = list(certificate_findings(f"node {node.name}", request.app[CERTIFICATES], now_ms))
     findings += request.app[BACKGROUND].output_sender.mailer.findings(now_ms)
     counts: Counter[str] = Counter()
-    async for finding in iterate_cooperatively(_all_findings(node, now_ms, whole_cluster=scope == "all")):
+    async for finding in iterate_cooperatively(_all_findings(node, now_ms, whole_cluster=query.scope == "all")):
         if finding is not None:
             counts[finding.check] += 1
             if counts[finding.check] <= FINDINGS_PER_CHECK:
@@ -50,7 +45,14 @@ async def doctor(request: web.Request) -> web.Response:
         if count > FINDINGS_PER_CHECK
     ]
     worst_first = sorted(findings, key=lambda finding: list(Severity).index(finding.severity))
-    return json_response(_position(node) | {"findings": [finding.view for finding in worst_first]})
+    return {
+        "node": node.name,
+        "leader": node.leader(),
+        "term": node.term,
+        "index": node.state.index,
+        "tzdata": TZDATA_VERSION,
+        "findings": [finding.view for finding in worst_first],
+    }
 
 
 def _all_findings(node: NodePort, now_ms: int, *, whole_cluster: bool) -> Iterator[Finding | None]:
@@ -76,20 +78,7 @@ def _all_findings(node: NodePort, now_ms: int, *, whole_cluster: bool) -> Iterat
         yield None
 
 
-def _position(node: NodePort) -> dict[str, Any]:
-    return {
-        "node": node.name,
-        "leader": node.leader(),
-        "term": node.term,
-        "index": node.state.index,
-        "tzdata": TZDATA_VERSION,
-    }
-
-
 def _rest(findings: list[Finding], check: str, count: int) -> Finding:
     """Return one finding that summarizes the `count` findings of this check that are not listed."""
     example = next(finding for finding in findings if finding.check == check)
     return Finding(example.severity, check, "others", f"{count} more like this", example.advice)
-
-
-ROUTES = (Route("GET", "/v1/doctor", doctor, Scope.READ, frozenset({"scope", "consistency"})),)

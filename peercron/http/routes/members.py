@@ -3,24 +3,22 @@
 from __future__ import annotations
 
 import shlex
-from typing import Any
 
 from aiohttp import web
 
+from peercron.api import members as api
+from peercron.api.endpoint import NoQuery
 from peercron.config.settings import Settings
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import DrainMember, Invite, Uninvite
 from peercron.core.model.members import Role
-from peercron.core.model.tokens import Scope
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.views import json_rows
-from peercron.errors import ConfigError, Problem, Refused
-from peercron.http.body_fields import BodyFields, read_fields
+from peercron.errors import Refused
 from peercron.http.commit import commit, record_change
+from peercron.http.endpoints import Reply, serves
 from peercron.http.interfaces import node_of
-from peercron.http.request_parameters import BLOCKING_PARAMETERS, Route, fresh_state
-from peercron.http.response import blocking_response, json_response
-from peercron.net.address import NAME_PATTERN, is_unspecified, join_address, split_address
+from peercron.http.request_parameters import fresh_state
 from peercron.node.commit import TIMEOUT_S
 from peercron.node.port import NodePort
 
@@ -29,32 +27,40 @@ JOIN_ADDRESSES_MAX = 3
 ROLES = (Role.VOTER, Role.WITNESS)
 
 
-async def list_members(request: web.Request) -> web.Response:
+@serves(api.LIST)
+async def list_members(request: web.Request, _: NoQuery) -> api.MemberList:
     """List the members, the invited nodes, and removed members that may still run attempts."""
-    node = node_of(request)
-    return await blocking_response(request, lambda: {"members": _member_views(node)})
+    return {"members": _member_views(node_of(request))}
 
 
-async def add_member(request: web.Request) -> web.Response:
+@serves(api.ADD)
+async def add_member(request: web.Request, body: api.InviteBody) -> Reply[api.MemberView | api.Invited]:
     """Invite a node by its address. `command` in the response starts that node.
 
     The status is 201, or 200 if the same invitation exists already. If the address belongs to a member, the response
     describes this member and has status 200.
     """
-    invite = _read_invitation(await read_fields(request, "address", "role", "name"))
+    invite = Invite(body.address, Role(body.role or Role.VOTER), body.name or "")
     node, state = node_of(request), await fresh_state(request)
     member = next((id_ for id_, seat in state.seats.items() if seat.address == invite.address), None)
     if member is not None:
-        return json_response(_member_view(node, member))
+        return Reply(_member_view(node, member))
     before = state.invitations.get(invite.address)
     await commit(request, invite)
     changed = before is None or (before.role, before.name) != (invite.role, invite.name)
-    view = {"name": invite.name, "id": None, "address": invite.address, "role": str(invite.role), "state": "invited"}
-    command = _start_command(node.settings, node.state, invite)
-    return json_response(view | {"command": command}, status=201 if changed else 200)
+    view: api.Invited = {
+        "name": invite.name,
+        "id": None,
+        "address": invite.address,
+        "role": str(invite.role),
+        "state": "invited",
+        "command": _start_command(node.settings, node.state, invite),
+    }
+    return Reply(view, status=201 if changed else 200)
 
 
-async def remove_member(request: web.Request) -> web.Response:
+@serves(api.REMOVE)
+async def remove_member(request: web.Request, _: NoQuery) -> api.MemberRemoved | api.Uninvited:
     """Remove a member or withdraw an invitation. The response comes when the change is committed."""
     word, node, state = request.match_info["name"], node_of(request), await fresh_state(request)
     member = find_member(state, word)
@@ -62,40 +68,40 @@ async def remove_member(request: web.Request) -> web.Response:
         name, seat = name_of(state, member), state.seats.get(member)
         await node.remove_member(member, TIMEOUT_S)
         await record_change(request, "remove_member", name)
-        return json_response({"removed": name, "id": member, "address": seat.address if seat else None})
+        return {"removed": name, "id": member, "address": seat.address if seat else None}
     for invitation in state.invitations.values():
         if word in (invitation.address, invitation.name):
             await commit(request, Uninvite(invitation.address))
-            return json_response({"uninvited": invitation.address})
+            return {"uninvited": invitation.address}
     raise _unknown_member(state, word)
 
 
-async def drain_member(request: web.Request) -> web.Response:
+@serves(api.DRAIN)
+async def drain_member(request: web.Request, _: NoQuery) -> api.MemberView:
     """Drain a member: it gets no new work. Its live attempts continue."""
     return await _set_drained(request, is_drained=True)
 
 
-async def undrain_member(request: web.Request) -> web.Response:
+@serves(api.UNDRAIN)
+async def undrain_member(request: web.Request, _: NoQuery) -> api.MemberView:
     """End the drain of a member: it gets work again."""
     return await _set_drained(request, is_drained=False)
 
 
-async def _set_drained(request: web.Request, *, is_drained: bool) -> web.Response:
+async def _set_drained(request: web.Request, *, is_drained: bool) -> api.MemberView:
     state = await fresh_state(request)
     member = require_member(state, request.match_info["name"])
     await commit(request, DrainMember(member, is_drained))
-    return json_response(_member_view(node_of(request), member))
+    return _member_view(node_of(request), member)
 
 
-async def transfer_leadership(request: web.Request) -> web.Response:
+@serves(api.TRANSFER)
+async def transfer_leadership(request: web.Request, body: api.TransferBody) -> api.Leader:
     """Transfer leadership to the member named in `to`. Without `to`, any other voter that has the whole log gets it."""
-    to = (await read_fields(request, "to")).values.get("to")
-    if to is not None and not isinstance(to, str):
-        raise ConfigError([Problem("to", "must be the name of a member")])
     node = node_of(request)
-    await node.transfer_leadership(to)
-    await record_change(request, "transfer_leadership", to or "")
-    return json_response({"leader": node.leader()})
+    await node.transfer_leadership(body.to)
+    await record_change(request, "transfer_leadership", body.to or "")
+    return {"leader": node.leader()}
 
 
 def find_member(state: ClusterState, word: str) -> str | None:
@@ -119,37 +125,24 @@ def _unknown_member(state: ClusterState, word: str) -> Refused:
     return Refused("not_found", f"member {word} does not exist; the members are {', '.join(names)}")
 
 
-def _member_views(node: NodePort) -> list[dict[str, Any]]:
+def _member_views(node: NodePort) -> list[api.MemberView]:
     """Return the JSON of all members: their rows in the replicated state, merged with this node's live status."""
     state = node.state
-    known = {id_: json_rows.member_view(state, row) for id_, row in state.members.items()}
-    measured = node.status().get("members", ())
+    known: dict[str | None, api.MemberView] = {
+        id_: json_rows.member_view(state, row) for id_, row in state.members.items()
+    }
+    measured = node.status()["members"]
     ids = {row["id"] for row in measured}
     others = (row for id_, row in known.items() if id_ not in ids)
-    return [*(known.get(row["id"], {}) | row for row in measured), *others]
+    return [*(known.get(row["id"], row) | row for row in measured), *others]
 
 
-def _member_view(node: NodePort, member: str) -> dict[str, Any]:
-    return next((row for row in _member_views(node) if row["id"] == member), {"id": member})
-
-
-def _read_invitation(fields: BodyFields) -> Invite:
-    given = {key: value for key, value in fields.values.items() if value is not None}
-    address, role, name = given.get("address"), given.get("role", Role.VOTER), given.get("name", "")
-    try:
-        host, port = split_address(address if isinstance(address, str) else "")
-        address = join_address(host, port)
-        if is_unspecified(host):
-            fields.reject("address", f"{address} is not reachable; must be the address that the other nodes use", None)
-    except ValueError as error:
-        fields.reject("address", str(error) if isinstance(address, str) else "must be HOST:PORT", None)
-    if role not in ROLES:
-        fields.reject("role", f"must be one of {', '.join(ROLES)}", None)
-    if name != "" and not (isinstance(name, str) and NAME_PATTERN.fullmatch(name)):
-        form = "must have at most 128 letters, digits, '.', '-' or '_', and start with a letter or digit"
-        fields.reject("name", form, None)
-    fields.check()
-    return Invite(str(address), Role(role), name)
+def _member_view(node: NodePort, member: str) -> api.MemberView:
+    """Raises Refused if the member has been removed meanwhile."""
+    found = next((row for row in _member_views(node) if row["id"] == member), None)
+    if found is None:
+        raise _unknown_member(node.state, member)
+    return found
 
 
 def _start_command(settings: Settings, state: ClusterState, invite: Invite) -> str:
@@ -164,16 +157,3 @@ def _start_command(settings: Settings, state: ClusterState, invite: Invite) -> s
     words += ["--profile", settings.profile] if settings.profile != "lan" else []
     words += ["--tls-cert", "FILE", "--tls-key", "FILE", "--tls-ca", "FILE"] if settings.tls_cert else []
     return shlex.join(words)
-
-
-#: Path of one member. `name` can be an address, so it may contain a colon. The pattern excludes the endings `:drain`
-#: and `:undrain`, because those paths belong to other routes.
-_MEMBER = "/v1/members/{name:[^/]+(?<!:drain)(?<!:undrain)}"
-ROUTES = (
-    Route("GET", "/v1/members", list_members, Scope.READ, BLOCKING_PARAMETERS),
-    Route("POST", "/v1/members", add_member, Scope.ADMIN),
-    Route("DELETE", _MEMBER, remove_member, Scope.ADMIN),
-    Route("POST", "/v1/members/{name}:drain", drain_member, Scope.ADMIN),
-    Route("POST", "/v1/members/{name}:undrain", undrain_member, Scope.ADMIN),
-    Route("POST", "/v1/leader:transfer", transfer_leadership, Scope.ADMIN),
-)

@@ -16,10 +16,11 @@ from prometheus_client.core import Metric
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
+from peercron.api import cluster as api
+from peercron.api.endpoint import NoQuery
 from peercron.core.histogram import Histogram
-from peercron.core.model.tokens import Scope
+from peercron.http.endpoints import serves_response
 from peercron.http.interfaces import CERTIFICATES, CLOCK, node_of
-from peercron.http.request_parameters import Route
 from peercron.metrics.families import by_one_label, counters, histograms
 from peercron.metrics.node import all_metrics
 
@@ -119,12 +120,10 @@ def _route_of(request: web.Request) -> tuple[str, str]:
     return (request.method, resource.canonical) if resource is not None else ("", UNMATCHED)
 
 
-async def metrics(request: web.Request) -> web.Response:
+@serves_response(api.METRICS)
+async def metrics(request: web.Request, _: NoQuery) -> web.Response:
     """Read all metrics of this node and of the cluster, for Prometheus. Needs no leader."""
     node, clock = node_of(request), request.app[CLOCK]
     found = all_metrics(node, clock.wall_ms(), request.app[CERTIFICATES])
     text, content_type = await request.app[METRICS_REGISTRY].text(found, request.headers.get("Accept", ""))
     return web.Response(body=text, headers={"Content-Type": content_type})
-
-
-ROUTES = (Route("GET", "/metrics", metrics, Scope.READ),)

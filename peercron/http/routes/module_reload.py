@@ -4,26 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from http import HTTPStatus
-from typing import Any, Final
+from typing import Final
 
 import aiohttp
 from aiohttp import web
 
+from peercron.api import module_reload as api
 from peercron.background.outgoing_session import url_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
-from peercron.core.model.tokens import Scope
-from peercron.errors import ConfigError, Problem
-from peercron.http.body_fields import read_fields
 from peercron.http.commit import record_change
+from peercron.http.endpoints import serves
 from peercron.http.interfaces import CERTIFICATES, PEERS, node_of
-from peercron.http.request_parameters import Route, fresh_state
-from peercron.http.response import json_response
+from peercron.http.request_parameters import fresh_state
 from peercron.http.routes.members import require_member
 from peercron.http.routes.run_logs import FORWARDED
 from peercron.node.port import NodePort
 
-PATH: Final = "/v1/modules:reload"
 #: How long a node may take to import its modules and to apply their jobs.
 RELOAD_S: Final = 90.0
 #: Extra time, on top of RELOAD_S, that this node waits for another node's response. It lets the other node report that
@@ -31,25 +28,23 @@ RELOAD_S: Final = 90.0
 ANSWER_S: Final = 5.0
 
 
-async def reload_modules(request: web.Request) -> web.Response:
+@serves(api.RELOAD)
+async def reload_modules(request: web.Request, body: api.ReloadBody) -> api.Reloaded:
     """Import the Python modules of all nodes again, or only those of `node`. Running attempts keep the old code.
 
     The response lists the modules of each node, and how many jobs each module defines. If the reload of a module or of
     a whole node failed, `problem` says why.
     """
-    wanted = (await read_fields(request, "node")).values.get("node")
-    if wanted is not None and not isinstance(wanted, str):
-        raise ConfigError([Problem("node", "must be the name of a member")])
-    node, state = node_of(request), await fresh_state(request)
+    wanted, node, state = body.node, node_of(request), await fresh_state(request)
     members = _members(state) if wanted is None else [state.members[require_member(state, wanted)]]
     if FORWARDED in request.headers:
-        return json_response({"nodes": [await _reload_here(node)]})
+        return {"nodes": [await _reload_here(node)]}
     results = [
         _reload_here(node) if member.info.name == node.name else _reload_there(request, member) for member in members
     ]
     answers = await asyncio.gather(*results)
     await record_change(request, "reload_modules", wanted or "")
-    return json_response({"nodes": answers})
+    return {"nodes": answers}
 
 
 def _members(state: ClusterState) -> list[Member]:
@@ -58,16 +53,20 @@ def _members(state: ClusterState) -> list[Member]:
     return sorted(members, key=lambda member: member.info.name)
 
 
-async def _reload_here(node: NodePort) -> dict[str, Any]:
+async def _reload_here(node: NodePort) -> api.ReloadedNode:
     try:
         async with asyncio.timeout(RELOAD_S):
             found = await node.reload_modules()
     except TimeoutError:
         return _failure(node.name, f"the import has not ended within {RELOAD_S:.0f} s; try again")
-    return {"node": node.name, "modules": [each._asdict() for each in found], "problem": ""}
+    return {
+        "node": node.name,
+        "modules": [{"module": each.module, "jobs": each.jobs, "problem": each.problem} for each in found],
+        "problem": "",
+    }
 
 
-async def _reload_there(request: web.Request, member: Member) -> dict[str, Any]:
+async def _reload_there(request: web.Request, member: Member) -> api.ReloadedNode:
     """Ask another node to import its modules again, and return its result."""
     node, name, certificates = node_of(request), member.info.name, request.app[CERTIFICATES]
     if not member.open:
@@ -77,13 +76,13 @@ async def _reload_there(request: web.Request, member: Member) -> dict[str, Any]:
         async with (
             asyncio.timeout(RELOAD_S + ANSWER_S),
             request.app[PEERS].post(
-                url_of(node, member, PATH),
+                url_of(node, member, api.RELOAD.path),
                 headers={FORWARDED: node.name, **credentials},
                 ssl=certificates.current.http_client if certificates else True,
             ) as response,
         ):
             if response.status == HTTPStatus.OK:
-                answer: dict[str, Any] = (await response.json())["nodes"][0]
+                answer: api.ReloadedNode = (await response.json())["nodes"][0]
                 return answer
             if response.status in (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED):
                 return _failure(name, f"release {member.info.version} cannot reload modules; restart the node")
@@ -92,8 +91,5 @@ async def _reload_there(request: web.Request, member: Member) -> dict[str, Any]:
         return _failure(name, f"the node does not answer: {str(error) or type(error).__name__}")
 
 
-def _failure(name: str, problem: str) -> dict[str, Any]:
+def _failure(name: str, problem: str) -> api.ReloadedNode:
     return {"node": name, "modules": [], "problem": problem}
-
-
-ROUTES = (Route("POST", PATH, reload_modules, Scope.JOBS),)

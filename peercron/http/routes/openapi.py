@@ -8,6 +8,9 @@ from collections.abc import Iterable
 import msgspec
 from aiohttp import web
 
+from peercron.api import cluster as api
+from peercron.api.endpoint import NoQuery
+from peercron.http.endpoints import serves_response
 from peercron.http.request_parameters import Route
 from peercron.http.response import cacheable_response, content_etag
 
@@ -41,11 +44,9 @@ class OpenApiContent:
 OPENAPI: web.AppKey[OpenApiContent] = web.AppKey("openapi", OpenApiContent)
 
 
-async def openapi(request: web.Request) -> web.Response:
+@serves_response(api.DESCRIBE)
+async def openapi(request: web.Request, _: NoQuery) -> web.Response:
     """Read the OpenAPI description of all routes. Works without a leader. The ETag changes with the node's version."""
     document = request.app[OPENAPI]
     body = await document.content()
     return cacheable_response(request, body, document.etag, "application/json")
-
-
-ROUTES = (Route("GET", "/openapi.json", openapi, None),)

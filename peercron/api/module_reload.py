@@ -1,11 +1,13 @@
 """Python modules with jobs: import them again after a change of their code."""
 
-from __future__ import annotations
+from typing import Final, TypedDict
 
-from typing import Final
-
+from peercron.api.endpoint import Endpoint
 from peercron.api.field_types import Count, JsonObject
-from peercron.http.openapi.operation import Operation, optional
+from peercron.api.members import MemberName
+from peercron.core.model.tokens import Scope
+
+TAG: Final = "modules"
 
 
 class ReloadBody(JsonObject):
@@ -14,10 +16,10 @@ class ReloadBody(JsonObject):
     node: name, id or address of a member; null: all nodes
     """
 
-    node: str | None = None
+    node: MemberName | None = None
 
 
-class ReloadedModule(JsonObject):
+class ReloadedModule(TypedDict):
     """A module of a node.
 
     jobs: number of jobs that it defines
@@ -29,7 +31,7 @@ class ReloadedModule(JsonObject):
     problem: str
 
 
-class ReloadedNode(JsonObject):
+class ReloadedNode(TypedDict):
     """A node and its modules.
 
     problem: why the node did not import its modules; empty if it imported them
@@ -40,14 +42,12 @@ class ReloadedNode(JsonObject):
     problem: str
 
 
-class Reloaded(JsonObject):
+class Reloaded(TypedDict):
     """The results of the import, one for each node."""
 
     nodes: list[ReloadedNode]
 
 
-OPERATIONS: Final = {
-    "POST /v1/modules:reload": Operation(
-        "reloadModules", {200: Reloaded}, body=optional(ReloadBody), extra_errors=frozenset({404})
-    ),
-}
+RELOAD: Final = Endpoint[ReloadBody, Reloaded](
+    "reloadModules", "POST", "/v1/modules:reload", Scope.JOBS, extra_errors=(404,)
+)
