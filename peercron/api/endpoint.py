@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from enum import Enum
+from functools import cached_property
 from typing import Any, Final, Generic, TypeVar, get_args
 
 from peercron.api.field_types import JsonObject, Query
@@ -85,7 +86,8 @@ class Endpoint(Generic[In, Out]):
         reads: how the route reads the state.
         status: status of a successful response, unless the handler chooses another one.
         responses: status -> Content, if `status` and `Out` do not say all. Successful responses only.
-        body: a body that the handler reads itself, such as a file. `In` is a `Query` then.
+        body: a body that the handler reads itself, such as a file; `In` is a `Query` then. Or the `Content` of `In`,
+            if the body is required although none of its fields is.
         example: an example of `In`.
         headers: request headers of this route, besides those of every write.
         path_parameters: name -> schema, for parameters whose meaning differs from the one in `parameters.PATH`.
@@ -120,7 +122,7 @@ class Endpoint(Generic[In, Out]):
     def returns(self) -> Any:
         return get_args(vars(self)["__orig_class__"])[1]
 
-    @property
+    @cached_property
     def template(self) -> str:
         """The path without the patterns of its parameters, as OpenAPI and the metrics write it."""
         return PATH_PARAMETER.sub(r"{\1}", self.path)

@@ -81,6 +81,19 @@ def must_be(form: str, is_valid: Callable[[Any], object]) -> Meta:
     return parsed_by(parse)
 
 
+def whole_number(low: int, high: int = JSON_INTEGER_MAX) -> Meta:
+    """Return an annotation that refuses a number outside these limits, which may be wider than the documented ones."""
+
+    def parse(given: Any) -> int:
+        if given is None:
+            raise ValueError("required: a whole number")
+        if type(given := as_integer(given)) is not int or not low <= given <= high:
+            raise ValueError(f"must be a whole number from {low} to {high}, not {given!r:.80}")
+        return given
+
+    return parsed_by(parse)
+
+
 def as_integer(value: Any) -> Any:
     """Convert a float like 3.0 to an int, because JSON has only one type of number. Return other values unchanged."""
     return int(value) if isinstance(value, float) and value.is_integer() else value

@@ -34,13 +34,18 @@ class EventView(msgspec.Struct):
     name: str
 
 
-class KeyChange(TypedDict):
+class KeyValue(TypedDict):
+    """The value of a key, in one of two forms."""
+
+    value: NotRequired[Any]
+    base64: NotRequired[Base64]
+
+
+class KeyChange(KeyValue):
     """A change of a key. A write has the new value as `value` (any JSON) or `base64`. A deletion has `deleted`."""
 
     key: str
     revision: Number
-    value: NotRequired[Any]
-    base64: NotRequired[Base64]
     deleted: NotRequired[Literal[True]]
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from peercron.api.endpoint import PATH_PARAMETER, Endpoint, In, Out
+from peercron.api.endpoint import Endpoint, In, Out
 from peercron.api.field_types import JsonObject, Query
 from peercron.client.request_encoding import quoted
 
@@ -45,7 +45,7 @@ def path_of(endpoint: Endpoint[Any, Any], parameters: Mapping[str, str] | None =
     >>> path_of(tokens.REVOKE, {"name": "a/b"})
     '/v1/tokens/a%2Fb'
     """
-    return PATH_PARAMETER.sub(lambda found: quoted((parameters or {})[found[1]]), endpoint.path)
+    return endpoint.template.format_map({name: quoted(text) for name, text in (parameters or {}).items()})
 
 
 def arguments_of(given: JsonObject | Query) -> dict[str, Any]:

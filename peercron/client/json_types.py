@@ -9,6 +9,7 @@ from typing import NotRequired, TypedDict
 
 from peercron.api.cluster import Status as Status
 from peercron.api.members import MemberView as MemberView
+from peercron.api.queues import QueueView as QueueView
 from peercron.text.json_conversion import JsonValue
 
 
@@ -138,24 +139,6 @@ class FlowView(TypedDict):
     within_ms: int | None
     steps: list[StepView]
     retry: list[str]
-
-
-class QueueView(TypedDict):
-    """A queue: its item counts and settings."""
-
-    namespace: str
-    name: str
-    items: int
-    ready: int
-    delayed: int
-    in_flight: int
-    behind: int
-    oldest_at: str | None
-    dead: int
-    visibility: str
-    max_attempts: int
-    dead_letters: str
-    revision: int
 
 
 #: The definition of a job, with the keys of jobs.toml. A missing key has its default value.

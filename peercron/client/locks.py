@@ -7,12 +7,16 @@ import secrets
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from types import TracebackType
-from typing import Any, Final, TypedDict
+from typing import Final, TypedDict
 
+import msgspec
+
+from peercron.api import locks as api
 from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.connection import AsyncConnection
+from peercron.client.endpoints import arguments_of, call, path_of
 from peercron.client.leases import TRANSIENT, Grant, Lease, OnLost, RenewedLease
-from peercron.client.request_encoding import format_duration, name_path, seconds
+from peercron.client.request_encoding import format_duration, name_parameters, seconds
 from peercron.client.session import CLOSED, Session, SessionManager
 from peercron.clock import LeaseClock
 from peercron.errors import LeaseLost, NoLeader, Refused, Unreachable
@@ -59,14 +63,20 @@ class LockOptions:
         """Whether the end of the client's session releases the lock."""
         return self.ttl is None and not self.run
 
-    def body(self, owner: str, request: str, wait_s: float, client: int) -> dict[str, object]:
+    def body(self, owner: str, request: str, wait_s: float, client: int) -> api.AcquireBody:
         """Return the body of an acquire request. `client` is the id of the session that holds the lock, or 0."""
-        body: dict[str, object] = {"owner": owner, "wait": format_duration(wait_s), "request": request}
-        body |= {"kind": self.kind} if self.kind is not None else {}
-        body |= {} if self.ttl is None else {"ttl": format_duration(self.ttl)}
-        body |= {"run": self.run, "attempt": self.attempt} if self.run else {}
-        body |= {"client": client} if client else {}
-        return body | {"permits": self.permits, "shared": self.shared}
+        return api.AcquireBody(
+            owner=owner,
+            ttl=None if self.ttl is None else format_duration(self.ttl),
+            wait=format_duration(wait_s),
+            kind=self.kind,
+            permits=self.permits,
+            shared=self.shared,
+            request=request,
+            client=client,
+            run=self.run or None,
+            attempt=self.attempt if self.run else 0,
+        )
 
 
 class Lock:
@@ -100,8 +110,8 @@ class Lock:
         self.token: int = 0
         self._lease: Lease | None = None
         self._session: Session | None = None
-        #: Body of the last acquire request. Empty: none was sent.
-        self._last_body: dict[str, object] = {}
+        #: Body of the last acquire request. None: none was sent.
+        self._last_body: api.AcquireBody | None = None
 
     @property
     def held(self) -> bool:
@@ -165,7 +175,7 @@ class Lock:
         slow = f"took longer than its TTL of {ttl_s:g} s"
         raise Unreachable(f"each of two requests for {self._what} {slow}; use a longer `ttl`")
 
-    async def _request_grant(self, until_s: float | None) -> tuple[dict[str, Any], float]:
+    async def _request_grant(self, until_s: float | None) -> tuple[api.Granted, float]:
         """Send an acquire request. Returns the answer, and when the request was sent, in seconds of LeaseClock."""
         session = await self._sessions.current() if self._options.needs_session else None
         client = session.id if session is not None else 0
@@ -175,11 +185,11 @@ class Lock:
         # again, even to another node. A new session needs a new id.
         body = self._options.body(self._owner, f"{self._request_id}.{client}", left_s, client)
         self._session, self._last_body = session, body
-        answer = await self._connection.request("POST", self._path("acquire"), body, answer_s=min(left_s, ASK_AGAIN_S))
+        answer = await call(self._connection, api.ACQUIRE, body, self._path, answer_s=min(left_s, ASK_AGAIN_S))
         if session is not None and not session.held:
             self._sessions.recently_lost.add(self._owner, session.ttl_s)
             raise NoLeader(f"{session.what} ended before {self._what} could be used")
-        return answer.json, sent_s
+        return answer, sent_s
 
     def _new_lease(self, ttl_s: float | None, sent_s: float) -> Lease:
         on_lost = self._options.on_lost
@@ -202,9 +212,10 @@ class Lock:
 
     async def _release_late_grant(self) -> None:
         """Release a lock that may have been granted after the caller stopped waiting."""
-        if self._last_body:
-            answer = await self._connection.request("POST", self._path("acquire"), self._last_body | {"wait": "0s"})
-            await self._connection.request("POST", self._path("release"), {"token": answer.json["token"]})
+        if self._last_body is not None:
+            body = msgspec.structs.replace(self._last_body, wait="0s")
+            answer = await call(self._connection, api.ACQUIRE, body, self._path)
+            await call(self._connection, api.RELEASE, api.TokenBody(answer["token"]), self._path)
 
     async def release(self) -> None:
         """Release the lock. The next client in the lock's queue gets it.
@@ -258,7 +269,9 @@ class Lock:
         await self._release()
 
     async def _release(self, on_accepted: Callable[[], object] | None = None) -> None:
-        await self._connection.request("POST", self._path("release"), {"token": self.token}, on_accepted=on_accepted)
+        # `call` would decode the response, which is not needed.
+        path, arguments = path_of(api.RELEASE, self._path), arguments_of(api.TokenBody(self.token))
+        await self._connection.request(api.RELEASE.method, path, **arguments, on_accepted=on_accepted)
 
     async def _release_soon(self) -> None:
         """Send the release, and return as soon as it is in the leader's log. The cluster commits it in the background.
@@ -296,12 +309,13 @@ class Lock:
             self._background.finish(releasing, self._release)
 
     async def _renew(self) -> float:
-        answer = await self._connection.request("POST", self._path("renew"), {"token": self.token})
-        return float(answer.json["expires_in"])
+        answer = await call(self._connection, api.RENEW, api.TokenBody(self.token), self._path)
+        return float(answer["expires_in"] or 0)
 
     @property
     def _what(self) -> str:
         return f"lock {self._options.name}"
 
-    def _path(self, action: str) -> str:
-        return name_path("locks", self._options.name, f":{action}")
+    @property
+    def _path(self) -> dict[str, str]:
+        return name_parameters("lock", self._options.name)

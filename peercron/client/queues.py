@@ -9,12 +9,14 @@ import asyncio
 import base64
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from types import TracebackType
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
+from peercron.api import queues as api
+from peercron.api.endpoint import Endpoint, In, NoQuery, Out
 from peercron.client.connection import AsyncConnection
-from peercron.client.json_types import QueueView
+from peercron.client.endpoints import call
 from peercron.client.leases import TRANSIENT, Grant, Lease, RenewedLease
-from peercron.client.request_encoding import format_duration, name_path, seconds
+from peercron.client.request_encoding import format_duration, name_parameters, name_path, seconds
 from peercron.client.session import SessionManager
 from peercron.clock import LeaseClock
 from peercron.errors import LeaseLost, PeercronError, Refused
@@ -66,15 +68,12 @@ class Queue:
             delay: the item cannot be received before this time has passed.
             group: items of a group are delivered one at a time, strictly in order.
         """
-        content = (
-            {"payload_base64": base64.b64encode(payload).decode()}
-            if isinstance(payload, bytes)
-            else {"payload": payload}
-        )
-        optional = {"key": key, "group": group, "delay": None if delay is None else format_duration(delay)}
-        given = {name: value for name, value in optional.items() if value is not None}
-        answer = await self._connection.request("POST", self._path("/items"), content | given | {"priority": priority})
-        return int(answer.json["id"])
+        body = api.ItemBody(key=key, priority=priority, delay=_delay(delay), group=group)
+        if isinstance(payload, bytes):
+            body.payload_base64 = base64.b64encode(payload).decode()
+        else:
+            body.payload = payload
+        return (await call(self._connection, api.PUT_ITEM, body, self._path))["id"]
 
     async def receive(
         self,
@@ -101,11 +100,14 @@ class Queue:
     async def _receive(self, most: int, visibility: Duration | None, wait_s: float) -> Delivery | None:
         """Send one receive request. Returns None if the delivery or its session expired before it could be used."""
         session = await self._sessions.current() if visibility is None else None
-        lease = {"client": session.id} if session is not None else {"visibility": format_duration(visibility or 0)}
-        body = {"max": most, "owner": self._owner, "wait": format_duration(wait_s)} | lease
+        body = api.ReceiveBody(most, wait=format_duration(wait_s), owner=self._owner)
+        if session is not None:
+            body.client = session.id
+        else:
+            body.visibility = format_duration(visibility or 0)
         sent_s = LeaseClock().monotonic()
         try:
-            answer = (await self._connection.request("POST", self._path(":receive"), body, answer_s=wait_s)).json
+            answer = await call(self._connection, api.RECEIVE, body, self._path, answer_s=wait_s)
         except Refused as error:
             if session is None or error.code != "stale_token":
                 raise
@@ -125,20 +127,20 @@ class Queue:
             for item in delivery:
                 yield item
 
-    async def status(self) -> QueueView:
+    async def status(self) -> api.QueueView:
         """Return how many items are ready, delayed, in flight and so on."""
-        answer: QueueView = (await self._connection.request("GET", self._path())).json
-        return answer
+        return await call(self._connection, api.GET, NoQuery(), self._path)
 
-    def _path(self, action: str = "") -> str:
-        return name_path("queues", self._name, action)
+    @property
+    def _path(self) -> dict[str, str]:
+        return name_parameters("queue", self._name)
 
 
 class Delivery:
     """Items that were received together. They share one fencing token, which is larger than all earlier tokens."""
 
     def __init__(
-        self, connection: AsyncConnection, queue: str, answer: dict[str, Any], sent_s: float, session: Lease | None
+        self, connection: AsyncConnection, queue: str, answer: api.Received, sent_s: float, session: Lease | None
     ) -> None:
         self._connection = connection
         self.queue: str = queue
@@ -177,20 +179,23 @@ class Delivery:
         Raises Refused (stale_token) if the delivery has expired. Other clients may then receive the items.
         """
         if self.token is not None:  # without items there is no token
-            await self.post(":ack")
+            await self.call(api.ACK, api.AckItemsBody(self.token))
 
     async def nack(self, *, delay: Duration | None = None, reason: str = "") -> None:
         """Return all items to the queue. An item that has no attempts left becomes a dead letter."""
         if self.token is not None:
-            await self.post(":nack", _nack_body(delay, reason))
+            await self.call(api.NACK, api.NackItemsBody(self.token, delay=_delay(delay), reason=reason))
 
     async def extend(self) -> float:
         """Restart the visibility timeout and return it in seconds.
 
         Raises Refused (stale_token) if the delivery has expired.
         """
-        expires_in_s: Any = (await self.post(":extend"))["expires_in"]
-        return float(expires_in_s)
+        return float((await self.call(api.EXTEND, api.ExtendItemsBody(self.token or 0)))["expires_in"])
+
+    async def call(self, endpoint: Endpoint[In, Out], body: In, **path: str) -> Out:
+        """Send a request to a route of this delivery's queue. `path` has further parameters of the path."""
+        return await call(self._connection, endpoint, body, name_parameters("queue", self.queue) | path)
 
     async def post(self, action: str, body: Mapping[str, object] | None = None) -> dict[str, JsonValue]:
         """Send a request with the token of this delivery."""
@@ -218,7 +223,7 @@ class Item:
     If the item is lost, the block is cancelled and raises LeaseLost.
     """
 
-    def __init__(self, delivery: Delivery, row: dict[str, Any]) -> None:
+    def __init__(self, delivery: Delivery, row: api.ItemView) -> None:
         self._delivery = delivery
         self._lease: RenewedLease | None = None
         self.id: int = row["id"]
@@ -248,11 +253,12 @@ class Item:
         Raises Refused (stale_token) if the item was already acknowledged or returned to the queue, or if its visibility
         timeout has expired. After the timeout, other clients may receive the item.
         """
-        await self._delivery.post(f"/items/{self.id}:ack")
+        await self._delivery.call(api.ACK_ITEM, api.AckBody(self.token), id=str(self.id))
 
     async def nack(self, *, delay: Duration | None = None, reason: str = "") -> None:
         """Return the item to the queue. If it has no attempts left, it becomes a dead letter."""
-        await self._delivery.post(f"/items/{self.id}:nack", _nack_body(delay, reason))
+        body = api.NackBody(self.token, delay=_delay(delay), reason=reason)
+        await self._delivery.call(api.NACK_ITEM, body, id=str(self.id))
 
     async def extend(self) -> float:
         """Restart the visibility timeout of all items of this delivery and return it in seconds."""
@@ -310,5 +316,5 @@ class Item:
         self.settle(error)
 
 
-def _nack_body(delay: Duration | None, reason: str) -> dict[str, Any]:
-    return {"reason": reason} | ({} if delay is None else {"delay": format_duration(delay)})
+def _delay(delay: Duration | None) -> str:
+    return "0s" if delay is None else format_duration(delay)

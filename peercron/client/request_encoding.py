@@ -152,6 +152,18 @@ def name_path(kind: str, name: str, action: str = "") -> str:
     return _two_part_path(kind, name_parts(kind.removesuffix("s"), name), action)
 
 
+def key_parameters(key: str) -> dict[str, str]:
+    """Return the path parameters of a key of the shared state. Raises the errors of `key_parts`."""
+    namespace, name = key_parts(key)
+    return {"namespace": namespace, "key": name}
+
+
+def name_parameters(what: str, name: str) -> dict[str, str]:
+    """Return the path parameters of a lock or a queue. Raises the errors of `name_parts`."""
+    namespace, inner = name_parts(what, name)
+    return {"namespace": namespace, "name": inner}
+
+
 def key_parts(key: str) -> tuple[str, str]:
     """Split a key into namespace and name. Raises ConfigError if either is empty."""
     return _split("key", key, ":")

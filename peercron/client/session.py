@@ -5,9 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
+from peercron.api import client_sessions as api
+from peercron.api.endpoint import NoQuery
 from peercron.client.connection import AsyncConnection
+from peercron.client.endpoints import call, path_of
 from peercron.client.leases import TRANSIENT, Grant, Lease, OnLost, RenewedLease
 from peercron.client.request_encoding import format_duration
 from peercron.clock import Clock, LeaseClock
@@ -49,7 +52,7 @@ class RecentlyLost:
 class Session(RenewedLease):
     """One session, from its creation to its end. `id` is the client id in HTTP requests."""
 
-    def __init__(self, connection: AsyncConnection, answer: dict[str, Any], sent_s: float, on_lost: OnLost | None):
+    def __init__(self, connection: AsyncConnection, answer: api.ClientOpened, sent_s: float, on_lost: OnLost | None):
         self.id: int = int(answer["client"])
         self._connection = connection
         #: Fencing token -> lease that the cluster granted to this session.
@@ -65,8 +68,9 @@ class Session(RenewedLease):
         self._granted.pop(token, None)
 
     async def _keep_alive(self) -> float:
-        response = await self._connection.request("POST", f"/v1/clients/{self.id}:renew", {})
-        answer, index = response.json, int(response.headers["peercron-index"])
+        response = await self._connection.request(api.RENEW.method, path_of(api.RENEW, {"id": str(self.id)}), {})
+        answer: api.ClientRenewed = response.json
+        index = int(response.headers["peercron-index"])
         held = frozenset(answer["leases"])
         # A token is the state index at which its lease was granted. If the node has not applied the log that far, the
         # lease is missing from its answer, but not lost.
@@ -97,10 +101,10 @@ class SessionManager:
         """Return the live session, and open one if there is none. Raises the errors of `AsyncConnection.request`."""
         async with self._opening:
             if self._session is None or not self._session.held:
-                body = {"label": self._label, "ttl": format_duration(self._ttl_s)}
+                body = api.ClientBody(self._label, format_duration(self._ttl_s))
                 sent_s = LeaseClock().monotonic()
-                response = await self._connection.request("POST", "/v1/clients", body)
-                self._session = Session(self._connection, response.json, sent_s, self._on_lost)
+                opened = await call(self._connection, api.OPEN, body)
+                self._session = Session(self._connection, opened, sent_s, self._on_lost)
             return self._session
 
     def mark_ended(self, session: Session) -> None:
@@ -117,4 +121,4 @@ class SessionManager:
         if not session.lost:
             # If no node can be reached, the session times out by itself.
             with suppress(*TRANSIENT, Refused):
-                await self._connection.request("DELETE", f"/v1/clients/{session.id}")
+                await call(self._connection, api.CLOSE, NoQuery(), {"id": str(session.id)})

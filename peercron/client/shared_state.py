@@ -7,14 +7,23 @@ import base64
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
-from urllib.parse import quote
+from typing import Final, TypeVar, cast
 
+from peercron.api import shared_state as api
+from peercron.api.endpoint import NoQuery
+from peercron.api.streams import KeyChange, KeyValue
 from peercron.client.connection import AsyncConnection
+from peercron.client.endpoints import arguments_of, call, path_of
 from peercron.client.events import RETRY_S, stream_rows
 from peercron.client.jobs import is_found
 from peercron.client.leases import TRANSIENT
-from peercron.client.request_encoding import DEFAULT_NAMESPACE, as_json, format_duration, key_path, revision_header
+from peercron.client.request_encoding import (
+    DEFAULT_NAMESPACE,
+    as_json,
+    format_duration,
+    key_parameters,
+    revision_header,
+)
 from peercron.errors import Refused
 from peercron.text.json_conversion import StoredValue, from_json
 from peercron.units import Duration
@@ -99,7 +108,9 @@ class State:
         """Return the value with its revision, for use with `cas`, or None if there is no such key."""
         params = {"consistency": "stale"} if stale else None
         try:
-            answer = await self._connection.request("GET", key_path(key), params=params)
+            answer = await self._connection.request(
+                api.GET.method, path_of(api.GET, key_parameters(key)), params=params
+            )
         except Refused as error:
             if error.code == "not_found":
                 return None
@@ -120,10 +131,11 @@ class State:
             Refused: with the code "conflict", if the key's revision differs from `if_revision`.
         """
         content = value if isinstance(value, bytes) else as_json(value, "value")
-        params = {} if ttl is None else {"ttl": format_duration(ttl)}
-        headers = revision_header(if_revision)
-        answer = await self._connection.request("PUT", key_path(key), content, params=params, headers=headers)
-        return int(answer.json["revision"])
+        query = {} if ttl is None else arguments_of(api.PutQuery(format_duration(ttl)))
+        path, headers = path_of(api.PUT, key_parameters(key)), revision_header(if_revision)
+        answer = await self._connection.request(api.PUT.method, path, content, headers=headers, **query)
+        written: api.Written = answer.json
+        return written["revision"]
 
     async def cas(self, key: str, value: object, if_revision: int, *, ttl: Duration | None = None) -> int:
         """Compare and set: write the value only if the key still has this revision.
@@ -138,28 +150,29 @@ class State:
 
         If this call creates the key, the key is deleted after `ttl`. For an existing key, `ttl` is ignored.
         """
-        body = {"by": by} | ({} if ttl is None else {"ttl": format_duration(ttl)})
-        answer = await self._connection.request("POST", key_path(key, ":incr"), body)
-        return int(answer.json["value"])
+        body = api.IncrBody(by, None if ttl is None else format_duration(ttl))
+        return (await call(self._connection, api.INCR, body, key_parameters(key)))["value"]
 
     async def delete(self, key: str, *, if_revision: int | None = None) -> bool:
         """Delete a key. Returns False if there is no such key.
 
         Raises Refused (conflict) if the key's revision differs from `if_revision`.
         """
-        return await is_found(self._connection.request("DELETE", key_path(key), headers=revision_header(if_revision)))
+        headers = revision_header(if_revision)
+        return await is_found(call(self._connection, api.DELETE, NoQuery(), key_parameters(key), headers=headers))
 
     async def list(self, prefix: str = "", *, namespace: str = DEFAULT_NAMESPACE, stale: bool = False) -> Listing:
         """Return the entries of all keys that start with `prefix`, sorted by key."""
         entries: list[Entry] = []
-        index, after, rows = -1, "", [None] * PAGE
-        while len(rows) == PAGE:
-            params = {"prefix": prefix, "after": after, "values": "1", "limit": str(PAGE)}
+        index, after, is_full = -1, "", True
+        while is_full:
+            params = arguments_of(api.KeysQuery(prefix=prefix, after=after, limit=PAGE, values=True))["params"]
             params |= {"consistency": "stale"} if stale else {}
-            answer = await self._connection.request("GET", _namespace_path(namespace), params=params)
+            answer = await self._connection.request(api.LIST.method, _namespace_path(namespace), params=params)
             # Use the index of the first page, so that a watch from there also reports changes made between the pages.
             index = int(answer.headers["peercron-index"]) if index < 0 else index
-            rows = answer.json["keys"]
+            page: api.KeyList = answer.json
+            rows, is_full = page["keys"], len(page["keys"]) == PAGE
             entries += [Entry(row["key"], _value(row), row["revision"]) for row in rows]
             after = entries[-1].key if rows else ""
         return Listing(tuple(entries), index)
@@ -180,22 +193,24 @@ class State:
         Raises:
             Compacted: the node has discarded changes that the watch needs. Call `list`, and watch from its index.
         """
-        params = {"watch": "1", "prefix": prefix}
         while True:
-            resume = {} if after is None else {"from": str(after)}
+            params = arguments_of(api.KeysQuery(prefix=prefix, watch="1", from_=after))["params"]
             try:
-                async with aclosing(stream_rows(self._connection, _namespace_path(namespace), params | resume)) as rows:
+                async with aclosing(stream_rows(self._connection, _namespace_path(namespace), params)) as rows:
                     async for row in rows:
                         after = row.get("index", row.get("revision"))
                         if "key" in row:
-                            yield Change(row["key"], row["revision"], _value(row), row.get("deleted", False))
+                            change = cast("KeyChange", row)
+                            yield Change(
+                                change["key"], change["revision"], _value(change), change.get("deleted", False)
+                            )
             except TRANSIENT:
                 await asyncio.sleep(RETRY_S)
 
 
 def _namespace_path(namespace: str) -> str:
-    return f"/v1/state/{quote(namespace, safe='')}/"
+    return path_of(api.LIST, {"namespace": namespace})
 
 
-def _value(row: dict[str, Any]) -> StoredValue:
+def _value(row: KeyValue) -> StoredValue:
     return base64.b64decode(row["base64"]) if "base64" in row else row.get("value")

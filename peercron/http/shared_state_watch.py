@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Any
 
 from aiohttp import web
 
+from peercron.api.shared_state import KeyList, KeysQuery
 from peercron.api.streams import NDJSON, SSE
 from peercron.core.cluster_state import Resource
 from peercron.http.auth import authorize_again
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK, STATE_FEED, node_of
-from peercron.http.request_parameters import fresh_state, query_duration_ms, query_integer
+from peercron.http.request_parameters import fresh_state, query_duration_ms
 from peercron.http.response import WAIT_MS, WAIT_MS_MAX, json_response
 from peercron.http.streaming import stream
 from peercron.node.shared_state_feed import Batch, ChangeLine
@@ -20,7 +20,7 @@ from peercron.node.shared_state_feed import Batch, ChangeLine
 INDEX_DIGITS_MAX = 18
 
 
-async def next_changes(request: web.Request, listing: Callable[[], dict[str, Any]]) -> web.Response:
+async def next_changes(request: web.Request, index: int, listing: Callable[[], KeyList]) -> web.Response:
     """Return the changes after ?index=N. If there are none yet, wait for them, at most as long as ?wait.
 
     The response also has the fields that `listing` returns, and an `index`. To get the next changes, the client sends
@@ -28,7 +28,6 @@ async def next_changes(request: web.Request, listing: Callable[[], dict[str, Any
     """
     node, clock = node_of(request), request.app[CLOCK]
     await fresh_state(request)
-    index = query_integer(request, "index", 0)
     wait_s = query_duration_ms(request, "wait", WAIT_MS, max_ms=WAIT_MS_MAX) / 1_000
     until_s = clock.monotonic() + wait_s
     batch = _changes_after(request, index)
@@ -38,18 +37,18 @@ async def next_changes(request: web.Request, listing: Callable[[], dict[str, Any
         batch = _changes_after(request, index)
         if not is_changed:
             break
-    body = {**listing(), "index": batch.index, "changes": [line.raw for line in batch.lines]}
+    body: KeyList = {**listing(), "index": batch.index, "changes": [line.raw for line in batch.lines]}
     return json_response(body, headers={"Peercron-Index": str(batch.index)})
 
 
-async def watch(request: web.Request) -> web.StreamResponse:
+async def watch(request: web.Request, query: KeysQuery) -> web.StreamResponse:
     """Stream the changes in order: those after the index in Last-Event-ID or ?from=, or else those from now on.
 
     The item {"index": N} gives the position of the stream. The item {"error": …} ends the stream and says why.
     """
     content_type = SSE if SSE in request.headers.get("Accept", "") else NDJSON
     render = _as_events if content_type == SSE else _as_lines
-    return await stream(request, _StateChanges(request, await _start_index(request), render), content_type)
+    return await stream(request, _StateChanges(request, await _start_index(request, query), render), content_type)
 
 
 class _StateChanges:
@@ -71,13 +70,13 @@ class _StateChanges:
         return self._render((), self._index)
 
 
-async def _start_index(request: web.Request) -> int:
+async def _start_index(request: web.Request, query: KeysQuery) -> int:
     """Return the index after which the stream starts. Last-Event-ID or ?from= sets it; the default is the newest."""
     last = _last_event_index(request)
     if last is not None:
         return last
-    if "from" in request.query:
-        return query_integer(request, "from", 0)
+    if query.from_ is not None:
+        return query.from_
     return (await fresh_state(request)).index
 
 
@@ -102,15 +101,12 @@ def _as_events(lines: Iterable[ChangeLine], index: int) -> bytes:
     return b"".join(events) or b'event: index\nid: %d\ndata: {"index":%d}\n\n' % (index, index)
 
 
-def is_watch(request: web.Request) -> bool:
+def is_watch(request: web.Request, query: KeysQuery) -> bool:
     """Tell whether the request has ?watch=1. Raises BadRequest if other parameters conflict with `watch`."""
     _last_event_index(request)  # reject an invalid header also on requests that do not use it
-    text = request.query.get("watch", "0")
-    if text not in ("0", "1"):
-        raise BadRequest("query.watch", f"{text!r}: must be 1 or 0")
-    if text == "1" and {"index", "wait", "limit", "after"} & request.query.keys():
+    if query.watch == "1" and {"index", "wait", "limit", "after"} & request.query.keys():
         message = "must not be combined with `index`, `wait`, `limit` or `after`; use `from` and `prefix` instead"
         raise BadRequest("query.watch", message)
-    if text == "0" and "from" in request.query:
+    if query.watch == "0" and query.from_ is not None:
         raise BadRequest("query.from", "needs watch=1; without watch, use index")
-    return text == "1"
+    return query.watch == "1"

@@ -21,14 +21,14 @@ from aiohttp.web_urldispatcher import UrlMappingMatchInfo
 from multidict import CIMultiDict, CIMultiDictProxy
 from yarl import URL
 
-from peercron.api.frames import PATH as FRAMES_PATH
+from peercron.api import batches
 from peercron.core.model.tokens import Scope
 from peercron.http.errors import BadRequest, handle_errors
 from peercron.http.request_parameters import Route
 from peercron.http.routes.metrics import count_requests
 
 #: Paths of the routes that take inner requests. An inner request cannot use these routes itself.
-OUTER_PATHS: Final = frozenset({"/v1/batch", FRAMES_PATH})
+OUTER_PATHS: Final = frozenset({batches.RUN.path, batches.OPEN_FRAMES.path})
 #: A path with or without a query, in the characters that HTTP allows.
 _TARGET: Final = re.compile(r"/[!-~]*")
 

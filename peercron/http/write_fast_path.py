@@ -10,14 +10,16 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import Annotated, Final
+from typing import Final
 from urllib.parse import unquote
 
 import msgspec
 from aiohttp import web
 from aiohttp.web_urldispatcher import UrlMappingMatchInfo
 
-from peercron.api.field_types import JSON_INTEGER_MAX
+from peercron.api import locks, shared_state
+from peercron.api.endpoint import JSON
+from peercron.api.field_types import NAME
 from peercron.api.frames import PREFER_ACCEPTED, RequestFrame, ResponseFrame
 from peercron.core.command_result import Done
 from peercron.core.commands import Once, PutKey, ReleaseLock
@@ -35,27 +37,20 @@ from peercron.node.commit import propose, wait_applied
 from peercron.node.port import NodePort
 from peercron.node.shared_state_feed import is_json
 
-JSON: Final = "application/json"
-
-_NAME: Final = "([A-Za-z0-9_][A-Za-z0-9_.-]{0,127})"
+_PLAIN: Final = {"namespace": f"({NAME})", "name": f"({NAME})", "key": "((?:[A-Za-z0-9_.-]|%2F)+)"}
 #: Patterns of paths without a query. If a path matches none of them, `http/routes` handles the request.
-_KEY: Final = re.compile(f"/v1/state/{_NAME}/((?:[A-Za-z0-9_.-]|%2F)+)")
-_RELEASE: Final = re.compile(f"/v1/locks/{_NAME}/{_NAME}:release")
-_ACQUIRE: Final = re.compile(f"/v1/locks/{_NAME}/{_NAME}:acquire")
-_ACQUIRE_ROUTE: Final = "/v1/locks/{namespace}/{name}:acquire"
+_KEY: Final = re.compile(shared_state.PUT.template.format_map(_PLAIN))
+_RELEASE: Final = re.compile(locks.RELEASE.template.format_map(_PLAIN))
+_ACQUIRE: Final = re.compile(locks.ACQUIRE.template.format_map(_PLAIN))
 _HEADERS: Final = frozenset({"Content-Type", "Idempotency-Key", *PREFER_ACCEPTED})
 #: The HTTP method and the route under which the metrics count each type of command.
 _ROUTES: Final = {
-    PutKey: ("PUT", "/v1/state/{namespace}/{key}"),
-    ReleaseLock: ("POST", "/v1/locks/{namespace}/{name}:release"),
+    PutKey: (shared_state.PUT.method, shared_state.PUT.template),
+    ReleaseLock: (locks.RELEASE.method, locks.RELEASE.template),
 }
 
 
-class _Token(msgspec.Struct, forbid_unknown_fields=True):
-    token: Annotated[int, msgspec.Meta(ge=1, le=JSON_INTEGER_MAX)]
-
-
-_token = msgspec.json.Decoder(_Token, strict=True)
+_token = msgspec.json.Decoder(locks.TokenBody, strict=True)
 
 
 def direct_write(frame: RequestFrame) -> PutKey | ReleaseLock | None:
@@ -68,11 +63,11 @@ def direct_write(frame: RequestFrame) -> PutKey | ReleaseLock | None:
         return None
     if key is not None and not (0 < len(key) <= IDEMPOTENCY_KEY_MAX and key.isascii()):
         return None
-    if frame.method == "PUT" and (path := _KEY.fullmatch(frame.target)) is not None:
+    if frame.method == shared_state.PUT.method and (path := _KEY.fullmatch(frame.target)) is not None:
         if is_json_body and not is_json(frame.body):
             return None
         return PutKey(path[1], unquote(path[2]) if "%" in path[2] else path[2], frame.body)
-    if frame.method == "POST" and is_json_body and (path := _RELEASE.fullmatch(frame.target)) is not None:
+    if frame.method == locks.RELEASE.method and is_json_body and (path := _RELEASE.fullmatch(frame.target)) is not None:
         try:
             return ReleaseLock(path[1], path[2], _token.decode(frame.body).token)
         except (msgspec.DecodeError, UnicodeDecodeError):
@@ -87,7 +82,7 @@ def lock_to_acquire(frame: RequestFrame) -> dict[str, str] | None:
     """
     key, path = frame.headers.get("Idempotency-Key", ""), _ACQUIRE.fullmatch(frame.target)
     is_plain = _HEADERS.issuperset(frame.headers) and 0 < len(key) <= IDEMPOTENCY_KEY_MAX and key.isascii()
-    if frame.method != "POST" or path is None or not is_plain:
+    if frame.method != locks.ACQUIRE.method or path is None or not is_plain:
         return None
     return {"namespace": path[1], "name": path[2]}
 
@@ -100,12 +95,13 @@ async def acquire_directly(
     `names` comes from `lock_to_acquire`, and `route` comes from `acquire_route`.
     """
     inner[REQUIRED_SCOPE], inner[CALLER] = Scope.DATA, caller_of(connection)
-    return await inner.respond_with(acquire, UrlMappingMatchInfo(names, route))
+    return await inner.respond_with(acquire.handler, UrlMappingMatchInfo(names, route))
 
 
 def acquire_route(app: web.Application) -> web.AbstractRoute:
     """Return the route that acquires locks. The metrics count the requests of `acquire_directly` under this route."""
-    return next(route for route in app.router.routes() if getattr(route.resource, "canonical", "") == _ACQUIRE_ROUTE)
+    path = locks.ACQUIRE.template
+    return next(route for route in app.router.routes() if getattr(route.resource, "canonical", "") == path)
 
 
 def may_write(connection: web.Request) -> bool:
@@ -151,14 +147,14 @@ class DirectWrites:
 
 
 async def _response(node: NodePort, frame: RequestFrame, command: PutKey | ReleaseLock, done: Done) -> ResponseFrame:
-    body: dict[str, str | int]
+    body: shared_state.Written | locks.Released
     if isinstance(command, PutKey):
         await wait_applied(node, done)
         headers = revision_etag(done.index)
-        body = {"namespace": command.namespace, "key": command.key, "revision": done.index}
+        body = shared_state.Written(namespace=command.namespace, key=command.key, revision=done.index)
     else:
         headers = {"Peercron-Index": str(done.index)}
-        body = {"lock": f"{command.namespace}/{command.name}", "released": command.token}
+        body = locks.Released(lock=f"{command.namespace}/{command.name}", released=command.token)
     return ResponseFrame(frame.id, HTTPStatus.OK, {**headers, "Content-Type": JSON}, msgspec.json.encode(body))
 
 

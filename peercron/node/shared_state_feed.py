@@ -5,10 +5,11 @@ from __future__ import annotations
 import base64
 from bisect import bisect_right
 from dataclasses import dataclass, field
-from typing import Any
+from typing import cast
 
 import msgspec
 
+from peercron.api.streams import KeyChange, KeyValue
 from peercron.core.apply.shared_state_history import LEVEL
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import RELEASES
@@ -39,9 +40,9 @@ class ChangeLine:
         return self._json
 
     @property
-    def raw(self) -> msgspec.Raw:
+    def raw(self) -> KeyChange:
         """The JSON of the change in a form that can be embedded in other JSON."""
-        return msgspec.Raw(self.json)
+        return cast("KeyChange", msgspec.Raw(self.json))
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,13 +137,13 @@ class StateFeed:
             del self._namespaces[namespace]
 
 
-def change_view(change: Change) -> dict[str, Any]:
+def change_view(change: Change) -> KeyChange:
     """Return the JSON of a change: key, revision, and either the new value (see `value_view`) or `deleted`."""
-    view: dict[str, Any] = {"key": change.key, "revision": change.revision}
-    return view | ({"deleted": True} if change.value is None else value_view(change.value))
+    view: KeyChange = {"key": change.key, "revision": change.revision}
+    return {**view, "deleted": True} if change.value is None else {**view, **value_view(change.value)}
 
 
-def value_view(value: bytes) -> dict[str, Any]:
+def value_view(value: bytes) -> KeyValue:
     """Return {"value": …} with the JSON value in one line, or {"base64": …} if the value is not JSON."""
     if not is_json(value):
         return {"base64": base64.b64encode(value).decode()}

@@ -11,7 +11,7 @@ import pytest
 from msgspec import UnsetType
 
 from peercron.client import json_types
-from peercron.http.openapi import cluster, flows, jobs, members, queues, runs
+from peercron.http.openapi import cluster, flows, jobs, members, runs
 from peercron.jobspec.schema import JOB_KEYS
 
 TYPES = (
@@ -24,7 +24,6 @@ TYPES = (
     jobs.LedgerEntry,
     flows.StepView,
     flows.FlowView,
-    queues.QueueView,
 )
 
 

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
+from peercron.api.batches import OPERATIONS_MAX
 from peercron.api.credentials import digest_of, fresh_token
 from peercron.core.commands import CreateToken
 from peercron.core.model.tokens import Scope
 from peercron.errors import Busy, NoLeader, OutcomeUnknown
 from peercron.http.commit import IDEMPOTENCY_KEY_MAX
-from peercron.http.routes.batches import OPERATIONS_MAX
 from tests.http.conftest import Site, StartSite
 
 COUNTER = "/v1/state/default/n:incr"

@@ -8,13 +8,13 @@ from msgspec import UNSET, UnsetType
 
 from peercron.api.cluster import Status
 from peercron.api.field_types import Count, Instant, JsonObject, Key, Number
+from peercron.api.locks import LockView
+from peercron.api.queues import QueueView
 from peercron.core.limits import JOBS_MAX
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
-from peercron.http.openapi.locks import LockView
 from peercron.http.openapi.operation import Operation
 from peercron.http.openapi.parameters import integer, text
-from peercron.http.openapi.queues import QueueView
 from peercron.http.routes.cluster_overview import ROWS, ROWS_MAX
 from peercron.http.routes.slots_per_minute import HOURS, HOURS_MAX
 

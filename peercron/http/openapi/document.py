@@ -209,7 +209,7 @@ def _operation(route: Route) -> Operation:
     query = {name: schema for name, schema in query_schemas(ReadQuery).items() if name in endpoint.reads.value}
     if issubclass(takes, Query):
         query |= query_schemas(takes)
-    elif takes is not NoFields:
+    elif takes is not NoFields and body is None:
         body = Content(takes, example=endpoint.example, required=any(f.required for f in msgspec.structs.fields(takes)))
     return Operation(
         endpoint.id,

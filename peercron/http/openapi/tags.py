@@ -49,9 +49,9 @@ OLD_TAG_OF: Final = {key: tag for tag, module in _OLD.items() for key in module.
 #: Every declared endpoint -> its tag, in the order of their declarations.
 TAG_OF: Final = {endpoint: _tag(module) for module in _MODULES for endpoint in _endpoints(module)}
 #: Tag -> its description: the docstring of its module.
-TAGS: Final = {tag: module.__doc__ or "" for tag, module in _OLD.items()} | {
-    _tag(module): module.__doc__ or "" for module in _MODULES if _endpoints(module)
-}
+TAGS: Final = {tag: module.__doc__ or "" for tag, module in _OLD.items()}
+for _module in filter(_endpoints, _MODULES):
+    TAGS.setdefault(_tag(_module), _module.__doc__ or "")  # of modules that share a tag, the first describes it
 #: Name of a type -> function that extends the type's schema with rules that Python annotations cannot express.
 REFINED: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {
     name: refine

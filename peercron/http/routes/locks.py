@@ -6,74 +6,61 @@ import secrets
 from dataclasses import replace
 from functools import partial
 from itertools import islice
-from typing import Any
 
 from aiohttp import web
 
+from peercron.api import locks as api
+from peercron.api.endpoint import NoQuery
+from peercron.api.field_types import millis
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import AcquireLock, ReleaseLock
-from peercron.core.limits import LOCK_DELAY_MS
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.locks import Claim, Grant, LockKind, Waiter
-from peercron.core.model.tokens import Scope
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.views import json_rows
 from peercron.core.views.name_pagination import page_of_names
 from peercron.errors import Refused
 from peercron.http.auth import authenticate_attempt, caller_of
-from peercron.http.body_fields import read_fields
 from peercron.http.commit import idempotency_key, once_of
 from peercron.http.disconnects import is_disconnected
+from peercron.http.endpoints import Reply, serves
 from peercron.http.interfaces import LOCK_WAITERS, node_of
 from peercron.http.request_parameters import (
-    BLOCKING_PARAMETERS,
-    READ_PARAMETERS,
-    Route,
     check_names,
     fresh_state,
     path_key,
-    query_integer,
     with_namespace,
 )
-from peercron.http.response import WAIT_MS_MAX, blocking_response, json_response
+from peercron.http.response import WAIT_MS_MAX
 from peercron.http.subrequests import InnerRequest
 from peercron.node.commit import TIMEOUT_S, propose
 from peercron.node.cooperative_iteration import list_cooperatively
 from peercron.node.lock_waiters import LockRequest
 from peercron.node.port import NodePort
 
-TTL_MS = 30_000
-LOCKS_LISTED = 1_000
-LOCKS_LISTED_MAX = 10_000
-#: How many waiters of a lock are listed. `waiting` counts all of them.
-WAITERS_LISTED = 100
 
-
-async def list_locks(request: web.Request) -> web.Response:
+@serves(api.LIST)
+async def list_locks(request: web.Request, query: api.LocksQuery) -> api.LockList:
     """List the locks that are held or waited for, in order of name. ?namespace= selects one namespace.
 
     If there are more locks than `limit`, the response has `next`. Give it as `after` to get the next page.
     """
-    node, namespace, after = node_of(request), request.query.get("namespace"), request.query.get("after", "")
-    limit = query_integer(request, "limit", LOCKS_LISTED, low=1, high=LOCKS_LISTED_MAX)
-
-    async def view() -> dict[str, Any]:
-        state = node.state
-        keys = [key for key in state.locks if namespace is None or key.startswith(f"{namespace}/")]
-        names, more = page_of_names(keys, after, limit)
-        locks = (lock_view(state, key) for key in names)
-        return {"locks": await list_cooperatively(locks), "total": len(keys)} | more
-
-    return await blocking_response(request, view)
+    state, namespace = node_of(request).state, query.namespace
+    keys = [key for key in state.locks if namespace is None or key.startswith(f"{namespace}/")]
+    names, more = page_of_names(keys, query.after, query.limit)
+    page: api.LockList = {"locks": await list_cooperatively(lock_view(state, key) for key in names), "total": len(keys)}
+    if more:
+        page["next"] = more["next"]
+    return page
 
 
-async def get_lock(request: web.Request) -> web.Response:
+@serves(api.GET)
+async def get_lock(request: web.Request, _: NoQuery) -> api.LockView:
     """Read a lock: its holders, and its waiters in the order of their requests. A lock that was never used is free."""
-    node, key = node_of(request), path_key(request)
-    return await blocking_response(request, lambda: lock_view(node.state, key))
+    return lock_view(node_of(request).state, path_key(request))
 
 
-def lock_view(state: ClusterState, key: str) -> dict[str, Any]:
+def lock_view(state: ClusterState, key: str) -> api.LockView:
     """Return the JSON of a lock."""
     namespace, _, name = key.partition("/")
     lock, grants, waiters = state.locks.get(key), state.lock_grants.get(key, {}), state.lock_waiters.get(key, {})
@@ -84,25 +71,25 @@ def lock_view(state: ClusterState, key: str) -> dict[str, Any]:
         "permits": lock.permits if lock else None,
         "holders": [_holder_view(token, grant) for token, grant in grants.items() if not grant.free_ms],
         "lost": [
-            _holder_view(token, grant) | {"free_at": json_rows.instant(grant.free_ms)}
+            {**_holder_view(token, grant), "free_at": json_rows.instant(grant.free_ms)}
             for token, grant in grants.items()
             if grant.free_ms
         ],
         "waiting": len(waiters),
-        "line": [_waiter_view(state, waiter) for waiter in islice(waiters.values(), WAITERS_LISTED)],
+        "line": [_waiter_view(state, waiter) for waiter in islice(waiters.values(), api.WAITERS_LISTED)],
     }
 
 
-def _holder_view(token: int, grant: Grant) -> dict[str, Any]:
-    return {"token": token, "since": json_rows.instant(grant.granted_ms)} | _claim_view(grant.claim)
+def _holder_view(token: int, grant: Grant) -> api.Holder:
+    return {"token": token, "since": json_rows.instant(grant.granted_ms), **_claim_view(grant.claim)}
 
 
-def _waiter_view(state: ClusterState, waiter: Waiter) -> dict[str, Any]:
+def _waiter_view(state: ClusterState, waiter: Waiter) -> api.Waiter:
     node = name_of(state, waiter.member)
-    return {"since": json_rows.instant(waiter.since_ms), "node": node} | _claim_view(waiter.claim)
+    return {"since": json_rows.instant(waiter.since_ms), "node": node, **_claim_view(waiter.claim)}
 
 
-def _claim_view(claim: Claim) -> dict[str, Any]:
+def _claim_view(claim: Claim) -> api.ClaimView:
     return {
         "owner": claim.owner,
         "shared": claim.shared,
@@ -112,7 +99,8 @@ def _claim_view(claim: Claim) -> dict[str, Any]:
     }
 
 
-async def acquire(request: web.Request) -> web.Response:
+@serves(api.ACQUIRE)
+async def acquire(request: web.Request, body: api.AcquireBody) -> Reply[api.Granted]:
     """Acquire a lock. With `wait`, wait for the lock at most that long. Waiters get it in the order of their requests.
 
     The response has the fencing token and `expires_in`: the lifetime in seconds, counted from when the request was
@@ -129,39 +117,31 @@ async def acquire(request: web.Request) -> web.Response:
     stale_session (the place in the queue was lost; try again). After unknown_outcome the lock may be held: send the
     same `request` again to find out.
     """
-    wanted = await _read_lock_request(request)
+    wanted = _lock_request(request, body)
     held = await request.app[LOCK_WAITERS].acquire(wanted)
     expires_in = held.left_ms / 1_000 if held.left_ms else None
-    body = {"lock": wanted.key, "token": held.token, "expires_in": expires_in}
-    return json_response(body, headers={"Peercron-Index": str(held.token)})
+    granted: api.Granted = {"lock": wanted.key, "token": held.token, "expires_in": expires_in}
+    return Reply(granted, headers={"Peercron-Index": str(held.token)})
 
 
-_ACQUIRE_FIELDS = ("owner", "ttl", "wait", "kind", "permits", "shared", "delay", "request", "client", "run", "attempt")
-
-
-async def _read_lock_request(request: web.Request) -> LockRequest:
-    fields = await read_fields(request, *_ACQUIRE_FIELDS)
-    client, run_id = fields.integer("client", 0), fields.text("run", "")
-    shared, permits = fields.flag("shared"), fields.integer("permits", 1, low=1)
-    default_kind = LockKind.RW if shared else LockKind.SEMAPHORE if permits > 1 else LockKind.MUTEX
-    wait_ms = min(WAIT_MS_MAX, fields.duration_ms("wait", 0))
-    chosen_name = fields.text("request", "") or (idempotency_key(request) or "")
+def _lock_request(request: web.Request, body: api.AcquireBody) -> LockRequest:
+    default_kind = LockKind.RW if body.shared else LockKind.SEMAPHORE if body.permits > 1 else LockKind.MUTEX
+    kind, wait_ms = LockKind(body.kind or default_kind), min(WAIT_MS_MAX, millis(body.wait))
+    chosen_name = body.request or idempotency_key(request)
     claim = Claim(
-        owner=fields.text("owner"),
-        ttl_ms=fields.duration_ms("ttl", 0 if client or run_id else TTL_MS),
+        owner=body.owner,
+        ttl_ms=millis(body.ttl, 0 if body.client or body.run else api.TTL_MS),
         request=chosen_name or secrets.token_hex(8),
-        shared=shared,
-        delay_ms=fields.duration_ms("delay", LOCK_DELAY_MS),
-        client=client,
-        run_id=run_id,
-        attempt=fields.integer("attempt", 0),
+        shared=body.shared,
+        delay_ms=millis(body.delay),
+        client=body.client,
+        run_id=body.run or "",
+        attempt=body.attempt,
     )
-    kind = fields.choice("kind", LockKind, default_kind)
-    fields.check()
     if claim.run_id:
         claim = replace(claim, run_id=authenticate_attempt(request, claim.run_id, claim.attempt))
     namespace, name = request.match_info["namespace"], request.match_info["name"]
-    command = AcquireLock(namespace, name, claim, wait_ms > 0, kind, permits)
+    command = AcquireLock(namespace, name, claim, wait_ms > 0, kind, body.permits)
     return LockRequest(
         command,
         wait_ms / 1_000,
@@ -171,29 +151,31 @@ async def _read_lock_request(request: web.Request) -> LockRequest:
     )
 
 
-async def renew(request: web.Request) -> web.Response:
+@serves(api.RENEW)
+async def renew(request: web.Request, body: api.TokenBody) -> api.Granted:
     """Renew a lock. The new lifetime is counted from when the client sent the request.
 
     Fails with `stale_token` if the lock was lost.
     """
-    token = await _read_token(request)
+    token = body.token
     node, key = node_of(request), path_key(request)
     lease, grant = node.state.leases.get(token), node.state.lock_grants.get(key, {}).get(token)
     if lease is not None and (lease.kind is not LeaseKind.LOCK or f"{lease.namespace}/{lease.name}" != key):
         raise Refused("stale_token", f"token {token} does not belong to lock {key}")
     if lease is None and grant is not None and not grant.free_ms:
         # There is no lease to renew: the lock is held until the attempt that took it ends.
-        return json_response({"lock": key, "token": token, "expires_in": None})
+        return {"lock": key, "token": token, "expires_in": None}
     left_ms = await node.renew(token, TIMEOUT_S)
-    return json_response({"lock": key, "token": token, "expires_in": left_ms / 1_000})
+    return {"lock": key, "token": token, "expires_in": left_ms / 1_000}
 
 
-async def release(request: web.Request) -> web.Response:
+@serves(api.RELEASE)
+async def release(request: web.Request, body: api.TokenBody) -> Reply[api.Released]:
     """Release a lock; the next waiter gets it.
 
     Fails with `stale_token`, and changes nothing, if the token does not hold the lock.
     """
-    token, node = await _read_token(request), node_of(request)
+    token, node = body.token, node_of(request)
     command, once = (
         ReleaseLock(request.match_info["namespace"], request.match_info["name"], token),
         await once_of(request),
@@ -201,7 +183,7 @@ async def release(request: web.Request) -> web.Response:
     if isinstance(request, InnerRequest) and request.on_accepted is not None and is_accepted(node, command):
         request.on_accepted()
     done = await propose(node, command, once, caller_of(request))
-    return json_response({"lock": path_key(request), "released": token}, headers={"Peercron-Index": str(done.index)})
+    return Reply({"lock": path_key(request), "released": token}, headers={"Peercron-Index": str(done.index)})
 
 
 def is_accepted(node: NodePort, command: ReleaseLock) -> bool:
@@ -214,14 +196,8 @@ def is_accepted(node: NodePort, command: ReleaseLock) -> bool:
     return grant is not None and not grant.free_ms and node.leader() == node.name
 
 
-async def _read_token(request: web.Request) -> int:
-    fields = await read_fields(request, "token")
-    token = fields.integer("token", low=1)
-    fields.check()
-    return token
-
-
-async def fence(request: web.Request) -> web.Response:
+@serves(api.FENCE)
+async def fence(request: web.Request, query: api.FenceQuery) -> api.Fence:
     """Check whether ?token= is stale, which means that it does not hold the lock now.
 
     A service can call this before it accepts a write from a lock holder. `current` is the newest token that holds the
@@ -231,19 +207,7 @@ async def fence(request: web.Request) -> web.Response:
     key = with_namespace(request.match_info["name"])
     namespace, _, name = key.partition("/")
     check_names({"namespace": namespace, "name": name})
-    token = query_integer(request, "token", 0)
     state = await fresh_state(request)
     held = [token for token, grant in state.lock_grants.get(key, {}).items() if not grant.free_ms]
-    result = {"token": token, "stale": token not in held} if "token" in request.query else {}
-    return json_response({"lock": key, "current": max(held, default=None)} | result)
-
-
-_LOCK = "/v1/locks/{namespace}/{name:[^/:]+}"
-ROUTES = (
-    Route("GET", "/v1/locks", list_locks, Scope.READ, BLOCKING_PARAMETERS | {"after", "namespace", "limit"}),
-    Route("GET", _LOCK, get_lock, Scope.READ, BLOCKING_PARAMETERS),
-    Route("POST", f"{_LOCK}:acquire", acquire, Scope.DATA),
-    Route("POST", f"{_LOCK}:renew", renew, Scope.DATA),
-    Route("POST", f"{_LOCK}:release", release, Scope.DATA),
-    Route("GET", "/v1/fence/{name:.+}", fence, Scope.READ, READ_PARAMETERS | {"token"}),
-)
+    found: api.Fence = {"lock": key, "current": max(held, default=None)}
+    return found if query.token is None else {**found, "token": query.token, "stale": query.token not in held}

@@ -11,15 +11,16 @@ from typing import Final
 import aiohttp
 from aiohttp import web
 
+from peercron.api import snapshots as api
+from peercron.api.endpoint import NoQuery
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESTORE_BYTES_MAX
-from peercron.core.model.tokens import Scope
 from peercron.errors import Busy
 from peercron.http.auth import caller_of
+from peercron.http.endpoints import serves, serves_response
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK, node_of
-from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_flag
-from peercron.http.response import json_response
+from peercron.http.request_parameters import fresh_state
 from peercron.node.port import NodePort
 from peercron.node.snapshot_restore import receive_snapshot, restore_snapshot
 from peercron.units import counted
@@ -38,7 +39,8 @@ WRITE_TIMEOUT_S: Final = 60.0
 IN_PROGRESS: web.AppKey[Counter[str]] = web.AppKey("in_progress", Counter)
 
 
-async def save(request: web.Request) -> web.StreamResponse:
+@serves_response(api.SAVE)
+async def save(request: web.Request, _: NoQuery) -> web.StreamResponse:
     """Save a snapshot: the whole state of the cluster as one file.
 
     Without ?consistency=stale, it contains every write that was acknowledged before the request.
@@ -99,28 +101,26 @@ async def _send(request: web.Request, response: web.StreamResponse, pieces: Iter
     await response.write_eof()
 
 
-async def restore(request: web.Request) -> web.Response:
+@serves(api.RESTORE)
+async def restore(request: web.Request, query: api.RestoreQuery) -> api.Restored:
     """Restore a snapshot: replace the data of the cluster with the file in the body.
 
     If the cluster already has data, such as jobs or keys, the request is refused unless it has ?force=1. A forced
     restore first ends all live runs. The cluster always keeps its members, and its access tokens if it has any.
     """
     with _limited(request, "restore"):
-        force = query_flag(request, "force")
         upload = await receive_snapshot(_uploaded_pieces(request))
-        done = await restore_snapshot(node_of(request), upload, force=force, by=caller_of(request))
+        done = await restore_snapshot(node_of(request), upload, force=query.force, by=caller_of(request))
     header = upload.header
-    return json_response(
-        {
-            "restored": {"cluster": header.cluster, "index": header.index, "generation": header.generation},
-            "index": done.index,
-            "generation": done.value,
-            "jobs": header.jobs,
-            "runs": header.runs,
-            "ledger": header.ledger,
-            "keys": header.keys,
-        }
-    )
+    return {
+        "restored": {"cluster": header.cluster, "index": header.index, "generation": header.generation},
+        "index": done.index,
+        "generation": int(done.value or 0),
+        "jobs": header.jobs,
+        "runs": header.runs,
+        "ledger": header.ledger,
+        "keys": header.keys,
+    }
 
 
 async def _uploaded_pieces(request: web.Request) -> AsyncIterator[bytes]:
@@ -156,9 +156,3 @@ def _limited(request: web.Request, action: str) -> Iterator[None]:
         yield
     finally:
         in_progress[action] -= 1
-
-
-ROUTES = (
-    Route("GET", "/v1/snapshot", save, Scope.READ, READ_PARAMETERS),
-    Route("PUT", "/v1/snapshot", restore, Scope.ADMIN, frozenset({"force"})),
-)

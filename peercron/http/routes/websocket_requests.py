@@ -9,10 +9,11 @@ from typing import Final
 import msgspec
 from aiohttp import WSCloseCode, web
 
+from peercron.api import batches as api
+from peercron.api.endpoint import NoQuery
 from peercron.api.frames import (
     ACCEPTED,
     MESSAGE_BYTES_MAX,
-    PATH,
     PENDING_BYTES_MAX,
     PENDING_MAX,
     RequestFrame,
@@ -21,12 +22,11 @@ from peercron.api.frames import (
     Responses,
 )
 from peercron.core.commands import PutKey, ReleaseLock
-from peercron.core.model.tokens import Scope
 from peercron.errors import Busy, NoLeader, PeercronError
 from peercron.http.connection_limits import Connection
+from peercron.http.endpoints import serves_response
 from peercron.http.errors import BadRequest, response_to
 from peercron.http.interfaces import node_of
-from peercron.http.request_parameters import Route
 from peercron.http.subrequests import InnerRequest
 from peercron.http.write_fast_path import (
     DirectWrites,
@@ -47,7 +47,8 @@ _requests = msgspec.msgpack.Decoder(Requests)
 _encode = msgspec.msgpack.Encoder().encode
 
 
-async def serve_frames(request: web.Request) -> web.StreamResponse:
+@serves_response(api.OPEN_FRAMES)
+async def serve_frames(request: web.Request, _: NoQuery) -> web.StreamResponse:
     """Open a WebSocket for many requests of the Python client. The responses may come in any order.
 
     The requests can use the same routes as the operations of `POST /v1/batch`. The access token is checked again for
@@ -201,6 +202,3 @@ FRAME_CONNECTIONS: web.AppKey[set[FrameConnection]] = web.AppKey("frame_connecti
 async def stop_frame_connections(app: web.Application) -> None:
     """Disconnect all WebSocket clients when the server stops. This is a callback for `app.on_shutdown`."""
     await asyncio.gather(*[connection.stop() for connection in tuple(app[FRAME_CONNECTIONS])], return_exceptions=True)
-
-
-ROUTES = (Route("GET", PATH, serve_frames, Scope.DATA),)

@@ -1,12 +1,13 @@
 """Client sessions of programs. When a session ends, the locks and queue deliveries that it holds end too."""
 
-from __future__ import annotations
+from typing import Final, TypedDict
 
-from typing import Final
-
+from peercron.api.endpoint import Endpoint, NoFields, NoQuery, Reads
 from peercron.api.field_types import Count, ExpiresIn, JsonObject, LeaseDuration, Number
-from peercron.http.openapi.operation import Operation, optional
-from peercron.http.openapi.parameters import text
+from peercron.api.parameters import text
+from peercron.core.model.tokens import Scope
+
+TAG: Final = "clients"
 
 
 class ClientBody(JsonObject):
@@ -20,7 +21,7 @@ class ClientBody(JsonObject):
     ttl: LeaseDuration | None = "30s"
 
 
-class ClientOpened(JsonObject):
+class ClientOpened(TypedDict):
     """A client session.
 
     expires_in: seconds until the session expires, counted from when the request was sent
@@ -30,7 +31,7 @@ class ClientOpened(JsonObject):
     expires_in: ExpiresIn
 
 
-class ClientRenewed(JsonObject):
+class ClientRenewed(TypedDict):
     """A client session.
 
     expires_in: seconds until the session expires, counted from when the request was sent
@@ -42,13 +43,13 @@ class ClientRenewed(JsonObject):
     leases: list[Number]
 
 
-class ClientClosed(JsonObject):
+class ClientClosed(TypedDict):
     """The client session that was closed."""
 
     closed: Number
 
 
-class Client(JsonObject):
+class Client(TypedDict):
     """An open client session.
 
     holds: number of leases that end with the session
@@ -60,16 +61,17 @@ class Client(JsonObject):
     holds: Count
 
 
-class ClientList(JsonObject):
+class ClientList(TypedDict):
     """Open client sessions."""
 
     clients: list[Client]
 
 
+_CLIENT = r"/v1/clients/{id:\d{1,15}}"
 _ID: Final = {"id": text("id of a client session")}
-OPERATIONS: Final = {
-    "GET /v1/clients": Operation("listClients", {200: ClientList}),
-    "POST /v1/clients": Operation("openClient", {201: ClientOpened}, body=optional(ClientBody)),
-    "POST /v1/clients/{id}:renew": Operation("renewClient", {200: ClientRenewed}, parameters=_ID),
-    "DELETE /v1/clients/{id}": Operation("closeClient", {200: ClientClosed}, parameters=_ID),
-}
+LIST: Final = Endpoint[NoQuery, ClientList]("listClients", "GET", "/v1/clients", Scope.READ, reads=Reads.BLOCKING)
+OPEN: Final = Endpoint[ClientBody, ClientOpened]("openClient", "POST", "/v1/clients", Scope.DATA, status=201)
+RENEW: Final = Endpoint[NoFields, ClientRenewed](
+    "renewClient", "POST", f"{_CLIENT}:renew", Scope.DATA, path_parameters=_ID
+)
+CLOSE: Final = Endpoint[NoQuery, ClientClosed]("closeClient", "DELETE", _CLIENT, Scope.DATA, path_parameters=_ID)

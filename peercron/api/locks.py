@@ -1,11 +1,11 @@
 """Locks: mutexes, semaphores and read/write locks for programs on any host. Each grant has a fencing token."""
 
-from __future__ import annotations
+from collections.abc import Callable, Mapping
+from typing import Annotated, Any, Final, NotRequired, TypedDict
 
-from typing import Annotated, Final
+from msgspec import Meta
 
-from msgspec import UNSET, Meta, UnsetType
-
+from peercron.api.endpoint import Endpoint, NoQuery, Reads
 from peercron.api.field_types import (
     IN_NAMESPACE,
     PRINTABLE,
@@ -18,15 +18,33 @@ from peercron.api.field_types import (
     Key,
     LeaseDuration,
     Number,
+    Query,
+    ValueOf,
 )
-from peercron.core.limits import LOCK_DELAY_MS_MAX, OWNER_LENGTH_MAX, PERMITS_MAX
+from peercron.api.parameters import After, OnlyNamespace, text
+from peercron.core.limits import LOCK_DELAY_MS, LOCK_DELAY_MS_MAX, OWNER_LENGTH_MAX, PERMITS_MAX
 from peercron.core.model.locks import LockKind
-from peercron.http.openapi.operation import Content, Operation
-from peercron.http.openapi.parameters import integer, text
-from peercron.http.routes.locks import LOCKS_LISTED, LOCKS_LISTED_MAX
+from peercron.core.model.tokens import Scope
+from peercron.units import format_duration
+
+TTL_MS = 30_000
+LOCKS_LISTED = 1_000
+LOCKS_LISTED_MAX = 10_000
+#: How many waiters of a lock are listed. `waiting` counts all of them.
+WAITERS_LISTED = 100
 
 
-class Holder(JsonObject):
+class ClaimView(TypedDict):
+    """The fields that holders and waiters share."""
+
+    owner: str
+    shared: bool
+    ttl_ms: Number | None
+    client: Number | None
+    run: str | None
+
+
+class Holder(ClaimView):
     """A holder of a lock.
 
     shared: true for a reader of a read/write lock
@@ -37,20 +55,15 @@ class Holder(JsonObject):
 
     token: Number
     since: Instant
-    owner: str
-    shared: bool
-    ttl_ms: Number | None
-    client: Number | None
-    run: str | None
 
 
-class LostHolder(Holder, kw_only=True):
+class LostHolder(Holder):
     """A holder that lost the lock. The lock stays taken until `free_at`."""
 
     free_at: Instant
 
 
-class Waiter(JsonObject):
+class Waiter(ClaimView):
     """A request or a run that waits for a lock.
 
     node: the node that received the request; empty if the waiter is a run whose job needs this lock
@@ -58,14 +71,9 @@ class Waiter(JsonObject):
 
     since: Instant
     node: str
-    owner: str
-    shared: bool
-    ttl_ms: Number | None
-    client: Number | None
-    run: str | None
 
 
-class LockView(JsonObject):
+class LockView(TypedDict):
     """A lock with its holders and waiters.
 
     kind: null if the lock is not in use
@@ -76,7 +84,7 @@ class LockView(JsonObject):
 
     namespace: str
     name: str
-    kind: LockKind | None
+    kind: ValueOf[LockKind] | None
     permits: Number | None
     holders: list[Holder]
     lost: list[LostHolder]
@@ -84,7 +92,7 @@ class LockView(JsonObject):
     line: list[Waiter]
 
 
-class LockList(JsonObject):
+class LockList(TypedDict):
     """Locks in order of name.
 
     total: number of locks on all pages
@@ -93,7 +101,7 @@ class LockList(JsonObject):
 
     locks: list[LockView]
     total: Count
-    next: str | UnsetType = UNSET
+    next: NotRequired[str]
 
 
 Delay = Duration | Annotated[float, Meta(ge=0, le=LOCK_DELAY_MS_MAX / 1_000, description="seconds")]
@@ -116,12 +124,12 @@ class AcquireBody(JsonObject):
     """
 
     owner: Annotated[str, Meta(min_length=1, max_length=OWNER_LENGTH_MAX, pattern=PRINTABLE)]
-    ttl: LeaseDuration | None = "30s"
+    ttl: LeaseDuration | None = None
     wait: DurationOrSeconds | None = "0s"
-    kind: LockKind | None = None
+    kind: ValueOf[LockKind] | None = None
     permits: Annotated[int, Meta(ge=1, le=PERMITS_MAX)] = 1
     shared: bool = False
-    delay: Delay | None = "500ms"
+    delay: Delay | None = format_duration(LOCK_DELAY_MS)
     request: str | None = None
     client: Count = 0
     run: str | None = None
@@ -134,7 +142,7 @@ class TokenBody(JsonObject):
     token: Number
 
 
-class Granted(JsonObject):
+class Granted(TypedDict):
     """A lock that the client holds.
 
     token: fencing token; send it with each write to a database, which can then reject writes with smaller tokens
@@ -146,7 +154,7 @@ class Granted(JsonObject):
     expires_in: ExpiresIn | None
 
 
-class Released(JsonObject):
+class Released(TypedDict):
     """A lock that was released.
 
     released: its fencing token
@@ -156,7 +164,7 @@ class Released(JsonObject):
     released: Number
 
 
-class Fence(JsonObject):
+class Fence(TypedDict):
     """The newest token of a lock, and whether the token in the request is stale.
 
     current: the newest token that holds the lock; null if the lock has no holder
@@ -164,34 +172,46 @@ class Fence(JsonObject):
 
     lock: str
     current: Number | None
-    token: Count | UnsetType = UNSET
-    stale: bool | UnsetType = UNSET
+    token: NotRequired[Count]
+    stale: NotRequired[bool]
 
 
-_ACQUIRE: Final = Content(AcquireBody, example={"owner": "batch/17", "ttl": "30s", "wait": "10s"})
-_LOCK = "/v1/locks/{namespace}/{name}"
-OPERATIONS: Final = {
-    "GET /v1/locks": Operation(
-        "listLocks",
-        {200: LockList},
-        parameters={"limit": integer("maximum number of locks", low=1, high=LOCKS_LISTED_MAX, default=LOCKS_LISTED)},
-    ),
-    f"GET {_LOCK}": Operation("getLock", {200: LockView}),
-    f"POST {_LOCK}:acquire": Operation(
-        "acquireLock",
-        {200: Granted},
-        body=_ACQUIRE,
-        of_run=False,
-    ),
-    f"POST {_LOCK}:renew": Operation("renewLock", {200: Granted}, body=TokenBody),
-    f"POST {_LOCK}:release": Operation("releaseLock", {200: Released}, body=TokenBody),
-    "GET /v1/fence/{name}": Operation(
-        "checkFence",
-        {200: Fence},
-        extra_errors=frozenset({422}),
-        parameters={
-            "name": text("name of a lock in namespace default, or namespace/name", pattern=f"^{IN_NAMESPACE}$"),
-            "token": integer("the token to check"),
-        },
-    ),
-}
+class LocksQuery(Query):
+    namespace: OnlyNamespace | None = None
+    after: After = ""
+    limit: Annotated[int, Meta(ge=1, le=LOCKS_LISTED_MAX, description="maximum number of locks")] = LOCKS_LISTED
+
+
+class FenceQuery(Query):
+    token: Annotated[int, Meta(description="the token to check")] | None = None
+
+
+def _default_ttl(schema: dict[str, Any]) -> None:
+    """Add the default of `ttl`. The field cannot have it, because it does not apply with `client` or `run`."""
+    schema["properties"]["ttl"]["default"] = format_duration(TTL_MS)
+
+
+REFINED: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {"AcquireBody": _default_ttl}
+_LOCK = "/v1/locks/{namespace}/{name:[^/:]+}"
+LIST: Final = Endpoint[LocksQuery, LockList]("listLocks", "GET", "/v1/locks", Scope.READ, reads=Reads.BLOCKING)
+GET: Final = Endpoint[NoQuery, LockView]("getLock", "GET", _LOCK, Scope.READ, reads=Reads.BLOCKING)
+ACQUIRE: Final = Endpoint[AcquireBody, Granted](
+    "acquireLock",
+    "POST",
+    f"{_LOCK}:acquire",
+    Scope.DATA,
+    example={"owner": "batch/17", "ttl": "30s", "wait": "10s"},
+    of_run=False,
+)
+RENEW: Final = Endpoint[TokenBody, Granted]("renewLock", "POST", f"{_LOCK}:renew", Scope.DATA)
+RELEASE: Final = Endpoint[TokenBody, Released]("releaseLock", "POST", f"{_LOCK}:release", Scope.DATA)
+_NAME: Final = text("name of a lock in namespace default, or namespace/name", pattern=f"^{IN_NAMESPACE}$")
+FENCE: Final = Endpoint[FenceQuery, Fence](
+    "checkFence",
+    "GET",
+    "/v1/fence/{name:.+}",
+    Scope.READ,
+    reads=Reads.ONCE,
+    path_parameters={"name": _NAME},
+    extra_errors=(422,),
+)

@@ -1,13 +1,14 @@
 """Queues: items are put, received for a limited time and acked. Items that fail too often become dead letters."""
 
-from __future__ import annotations
-
+import base64
 from collections.abc import Callable, Mapping
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, NotRequired, TypedDict
 
 from msgspec import UNSET, Meta, UnsetType
 
+from peercron.api.endpoint import Content, Endpoint, NoQuery, Reads
 from peercron.api.field_types import (
+    JSON_INTEGER_MAX,
     NAME,
     Base64,
     Count,
@@ -19,17 +20,50 @@ from peercron.api.field_types import (
     Key,
     LeaseDuration,
     Number,
+    Query,
+    as_integer,
+    parsed_by,
+    whole_number,
 )
-from peercron.core.limits import ATTEMPTS_PER_ITEM, ATTEMPTS_PER_ITEM_MAX, PRIORITY_MAX, RECEIVED_MAX, REPLAYED_MAX
-from peercron.http.openapi.operation import Content, Operation, optional
-from peercron.http.openapi.parameters import integer, text
-from peercron.http.routes.queues import ITEMS_LISTED, ITEMS_LISTED_MAX, QUEUES_LISTED
+from peercron.api.parameters import After, OnlyNamespace, text
+from peercron.core.limits import (
+    ATTEMPTS_PER_ITEM,
+    ATTEMPTS_PER_ITEM_MAX,
+    PRIORITY_MAX,
+    RECEIVED_MAX,
+    REPLAYED_MAX,
+    VISIBILITY_MS,
+)
+from peercron.core.model.tokens import Scope
+from peercron.units import format_duration
 
+QUEUES_LISTED = 1_000
+ITEMS_LISTED = 100
+ITEMS_LISTED_MAX = 1_000
 Attempts = Annotated[int, Meta(ge=0, le=ATTEMPTS_PER_ITEM_MAX, description="0: no limit")]
+ItemState = Literal["ready", "in_flight", "delayed", "behind"]
 Priority = Annotated[int, Meta(ge=-PRIORITY_MAX, le=PRIORITY_MAX)]
 
 
-class QueueView(JsonObject):
+def _item_ids(given: Any) -> list[int]:
+    ids = [*map(as_integer, given)] if isinstance(given, list) else None
+    if ids is None or any(type(id_) is not int or not 0 < id_ <= JSON_INTEGER_MAX for id_ in ids):
+        raise ValueError("must be a list of item ids, which are whole numbers")
+    return ids
+
+
+def _base64(given: Any) -> Any:
+    try:
+        base64.b64decode(given, validate=True)
+    except (TypeError, ValueError):
+        raise ValueError("must be base64") from None
+    return given
+
+
+ItemIds = Annotated[list[Number], parsed_by(_item_ids)]
+
+
+class QueueView(TypedDict):
     """A queue: its item counts and settings.
 
     items: number of all items
@@ -60,7 +94,7 @@ class QueueView(JsonObject):
     revision: Count
 
 
-class QueueList(JsonObject):
+class QueueList(TypedDict):
     """Queues in order of name.
 
     total: number of queues on all pages
@@ -69,7 +103,7 @@ class QueueList(JsonObject):
 
     queues: list[QueueView]
     total: Count
-    next: str | UnsetType = UNSET
+    next: NotRequired[str]
 
 
 class QueueBody(JsonObject):
@@ -78,18 +112,25 @@ class QueueBody(JsonObject):
     dead_letters: name of the dead-letter queue; default: the queue's name with .dead at its end
     """
 
-    visibility: LeaseDuration | None = "30s"
+    visibility: LeaseDuration | None = format_duration(VISIBILITY_MS)
     max_attempts: Attempts = ATTEMPTS_PER_ITEM
     dead_letters: Annotated[str, Meta(pattern=f"^({NAME})?$")] | None = ""
 
 
-class QueueDeleted(JsonObject):
+class QueueDeleted(TypedDict):
     """The queue that was deleted."""
 
     deleted: Key
 
 
-class ItemView(JsonObject):
+class ItemPayload(TypedDict):
+    """The payload of an item, in one of two forms."""
+
+    payload: NotRequired[Any]
+    payload_base64: NotRequired[Base64]
+
+
+class ItemView(ItemPayload):
     """An item.
 
     payload: any JSON; an item that was put as bytes has payload_base64 instead
@@ -110,20 +151,18 @@ class ItemView(JsonObject):
     not_before: Instant
     origin: str
     reason: str
-    payload: Any | UnsetType = UNSET
-    payload_base64: Base64 | UnsetType = UNSET
 
 
-class PeekedItem(ItemView, kw_only=True):
+class PeekedItem(ItemView):
     """An item and its state.
 
     state: "behind" means that the item waits for an earlier item of its group
     """
 
-    state: Literal["ready", "in_flight", "delayed", "behind"]
+    state: ItemState
 
 
-class Peeked(JsonObject):
+class Peeked(TypedDict):
     """Items of a queue. Those that are ready come first, in the order in which they will be received."""
 
     queue: Key
@@ -143,14 +182,14 @@ class ItemBody(JsonObject):
     """
 
     payload: Any = UNSET
-    payload_base64: Base64 | UnsetType = UNSET
+    payload_base64: Annotated[Base64, parsed_by(_base64)] | UnsetType = UNSET
     key: str | None = None
     priority: Priority = 0
     delay: DurationOrSeconds | None = "0s"
     group: str | None = None
 
 
-class ItemPut(JsonObject):
+class ItemPut(TypedDict):
     """The new item, or the earlier item with the same key."""
 
     queue: Key
@@ -167,14 +206,14 @@ class ReceiveBody(JsonObject):
     client: a client session; when it ends, the delivery ends too
     """
 
-    max: Annotated[int, Meta(ge=1, le=RECEIVED_MAX)] = 1
+    max: Annotated[int, Meta(ge=1, le=RECEIVED_MAX), whole_number(0)] = 1
     visibility: DurationOrSeconds | None = "0s"
     wait: DurationOrSeconds | None = "0s"
     owner: str | None = None
     client: Count = 0
 
 
-class Received(JsonObject):
+class Received(TypedDict):
     """A delivery.
 
     token: token to ack, nack or extend the items with; null: there was no item
@@ -183,7 +222,7 @@ class Received(JsonObject):
 
     token: Number | None
     items: list[ItemView]
-    expires_in: ExpiresIn | UnsetType = UNSET
+    expires_in: NotRequired[ExpiresIn]
 
 
 class AckBody(JsonObject):
@@ -215,13 +254,13 @@ class ExtendBody(AckBody, kw_only=True):
 class AckItemsBody(AckBody, kw_only=True):
     """The token of a delivery, and the ids of the items to ack (default: all)."""
 
-    items: list[Number] | None = None
+    items: ItemIds | None = None
 
 
 class NackItemsBody(NackBody, kw_only=True):
     """The token of a delivery, the ids of its items (default: all), and how they return to the queue."""
 
-    items: list[Number] | None = None
+    items: ItemIds | None = None
 
 
 class ExtendItemsBody(ExtendBody, kw_only=True):
@@ -231,10 +270,10 @@ class ExtendItemsBody(ExtendBody, kw_only=True):
     items: ignored; the timeout applies to the whole delivery
     """
 
-    items: list[Number] | None = None
+    items: ItemIds | None = None
 
 
-class Settled(JsonObject):
+class Settled(TypedDict):
     """The rest of a delivery after an ack or nack.
 
     left: number of the delivery's items that are not acked or nacked yet
@@ -244,7 +283,7 @@ class Settled(JsonObject):
     left: Count
 
 
-class Extended(JsonObject):
+class Extended(TypedDict):
     """A delivery that was extended.
 
     expires_in: seconds until the new visibility timeout expires, counted from when the request was sent
@@ -254,7 +293,7 @@ class Extended(JsonObject):
     expires_in: ExpiresIn
 
 
-class Purged(JsonObject):
+class Purged(TypedDict):
     """How many items were deleted."""
 
     queue: Key
@@ -270,11 +309,21 @@ class ReplayBody(JsonObject):
     max: Annotated[int, Meta(ge=1, le=REPLAYED_MAX)] = REPLAYED_MAX
 
 
-class Replayed(JsonObject):
+class Replayed(TypedDict):
     """How many dead letters were moved back."""
 
     queue: Key
     replayed: Count
+
+
+class QueuesQuery(Query):
+    namespace: OnlyNamespace | None = None
+    after: After = ""
+    limit: Annotated[int, Meta(ge=1, le=10 * QUEUES_LISTED, description="maximum number of queues")] = QUEUES_LISTED
+
+
+class PeekQuery(Query):
+    limit: Annotated[int, Meta(ge=1, le=ITEMS_LISTED_MAX, description="maximum number of items")] = ITEMS_LISTED
 
 
 def _one_payload(schema: dict[str, Any]) -> None:
@@ -283,44 +332,40 @@ def _one_payload(schema: dict[str, Any]) -> None:
 
 #: Name of a type -> function that extends the type's schema with rules that Python annotations cannot express.
 REFINED: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {"ItemBody": _one_payload}
-_PUT: Final = Content(ItemBody, example={"payload": {"to": "x"}, "key": "order-17"})
-_QUEUE = "/v1/queues/{namespace}/{name}"
-_ITEM = f"{_QUEUE}/items/{{id}}"
+_QUEUE = "/v1/queues/{namespace}/{name:[^/:]+}"
+_ITEM = f"{_QUEUE}/items/{{id:[0-9]{{1,16}}}}"
 _ID: Final = {"id": text("id of an item")}
-OPERATIONS: Final = {
-    "GET /v1/queues": Operation(
-        "listQueues",
-        {200: QueueList},
-        parameters={
-            "limit": integer("maximum number of queues", low=1, high=10 * QUEUES_LISTED, default=QUEUES_LISTED)
-        },
-    ),
-    f"GET {_QUEUE}": Operation("getQueue", {200: QueueView}),
-    f"PUT {_QUEUE}": Operation(
-        "putQueue",
-        {200: Content(QueueView, headers=("ETag",))},
-        body=optional(QueueBody),
-        headers=("If-Match", "If-None-Match"),
-    ),
-    f"DELETE {_QUEUE}": Operation("deleteQueue", {200: QueueDeleted}),
-    f"POST {_QUEUE}/items": Operation(
-        "putItem",
-        {200: ItemPut, 201: ItemPut},
-        body=_PUT,
-    ),
-    f"GET {_QUEUE}/items": Operation(
-        "peekItems",
-        {200: Peeked},
-        parameters={"limit": integer("maximum number of items", low=1, high=ITEMS_LISTED_MAX, default=ITEMS_LISTED)},
-    ),
-    f"DELETE {_QUEUE}/items": Operation("purgeItems", {200: Purged}),
-    f"GET {_ITEM}": Operation("getItem", {200: ItemView}, parameters=_ID),
-    f"POST {_ITEM}:ack": Operation("ackItem", {200: Settled}, body=AckBody, parameters=_ID),
-    f"POST {_ITEM}:nack": Operation("nackItem", {200: Settled}, body=NackBody, parameters=_ID),
-    f"POST {_ITEM}:extend": Operation("extendItem", {200: Extended}, body=ExtendBody, parameters=_ID),
-    f"POST {_QUEUE}:receive": Operation("receiveItems", {200: Received}, body=optional(ReceiveBody)),
-    f"POST {_QUEUE}:replay": Operation("replayItems", {200: Replayed}, body=optional(ReplayBody)),
-    f"POST {_QUEUE}:ack": Operation("ackItems", {200: Settled}, body=AckItemsBody),
-    f"POST {_QUEUE}:nack": Operation("nackItems", {200: Settled}, body=NackItemsBody),
-    f"POST {_QUEUE}:extend": Operation("extendItems", {200: Extended}, body=ExtendItemsBody),
-}
+LIST: Final = Endpoint[QueuesQuery, QueueList]("listQueues", "GET", "/v1/queues", Scope.READ, reads=Reads.BLOCKING)
+GET: Final = Endpoint[NoQuery, QueueView]("getQueue", "GET", _QUEUE, Scope.READ, reads=Reads.BLOCKING)
+PUT: Final = Endpoint[QueueBody, QueueView](
+    "putQueue",
+    "PUT",
+    _QUEUE,
+    Scope.DATA,
+    responses={200: Content(QueueView, headers=("ETag",))},
+    headers=("If-Match", "If-None-Match"),
+)
+DELETE: Final = Endpoint[NoQuery, QueueDeleted]("deleteQueue", "DELETE", _QUEUE, Scope.DATA)
+PUT_ITEM: Final = Endpoint[ItemBody, ItemPut](
+    "putItem",
+    "POST",
+    f"{_QUEUE}/items",
+    Scope.DATA,
+    responses={200: Content(ItemPut), 201: Content(ItemPut)},
+    body=Content(ItemBody, example={"payload": {"to": "x"}, "key": "order-17"}),
+)
+PEEK: Final = Endpoint[PeekQuery, Peeked]("peekItems", "GET", f"{_QUEUE}/items", Scope.READ, reads=Reads.ONCE)
+PURGE: Final = Endpoint[NoQuery, Purged]("purgeItems", "DELETE", f"{_QUEUE}/items", Scope.DATA)
+GET_ITEM: Final = Endpoint[NoQuery, ItemView](
+    "getItem", "GET", _ITEM, Scope.READ, reads=Reads.ONCE, path_parameters=_ID
+)
+ACK_ITEM: Final = Endpoint[AckBody, Settled]("ackItem", "POST", f"{_ITEM}:ack", Scope.DATA, path_parameters=_ID)
+NACK_ITEM: Final = Endpoint[NackBody, Settled]("nackItem", "POST", f"{_ITEM}:nack", Scope.DATA, path_parameters=_ID)
+EXTEND_ITEM: Final = Endpoint[ExtendBody, Extended](
+    "extendItem", "POST", f"{_ITEM}:extend", Scope.DATA, path_parameters=_ID
+)
+RECEIVE: Final = Endpoint[ReceiveBody, Received]("receiveItems", "POST", f"{_QUEUE}:receive", Scope.DATA)
+REPLAY: Final = Endpoint[ReplayBody, Replayed]("replayItems", "POST", f"{_QUEUE}:replay", Scope.DATA)
+ACK: Final = Endpoint[AckItemsBody, Settled]("ackItems", "POST", f"{_QUEUE}:ack", Scope.DATA)
+NACK: Final = Endpoint[NackItemsBody, Settled]("nackItems", "POST", f"{_QUEUE}:nack", Scope.DATA)
+EXTEND: Final = Endpoint[ExtendItemsBody, Extended]("extendItems", "POST", f"{_QUEUE}:extend", Scope.DATA)
