@@ -2,15 +2,29 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 import click
 
 from peercron.cli.completion import named
 from peercron.cli.options import common, duration, options_of
-from peercron.cli.output import Column, Row, format_instant, print_message, print_pages, print_record, short_name
+from peercron.cli.output import (
+    Column,
+    format_instant,
+    print_pages,
+    print_record,
+    print_result,
+    short_name,
+    with_full_names,
+)
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import lock_path
+from peercron.client.request_encoding import name_parameters
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from peercron.api.locks import ClaimView, Granted, Holder, LockView, Waiter
 
 KINDS = ("mutex", "semaphore", "rw")
 
@@ -29,17 +43,22 @@ def lock() -> None:
 def list_locks(namespace: str | None) -> None:
     """List the locks that are held or waited for. Without NAMESPACE, list those of all namespaces."""
     options = options_of()
-    listed = pages(options, "/v1/locks", "locks", {"namespace": namespace} if namespace else {})
-    columns = (
+    listed: Iterator[list[LockView]] = pages(
+        options, "/v1/locks", "locks", {"namespace": namespace} if namespace else {}
+    )
+    columns: tuple[Column[LockView], ...] = (
         Column("LOCK", _name),
         Column("KIND", _kind),
         Column("HELD BY", _holders),
         Column("TOKEN", lambda row: str(max((holder["token"] for holder in row["holders"]), default="–"))),
         Column("WAITING", lambda row: str(row["waiting"])),
-        Column("SINCE", lambda row: _since(row["holders"][0] if row["holders"] else {"since": None}), wide=True),
+        Column(
+            "SINCE",
+            lambda row: format_instant(row["holders"][0]["since"] if row["holders"] else None, options),
+            wide=True,
+        ),
     )
-    named = ([{"lock": f"{row['namespace']}/{row['name']}", **row} for row in rows] for rows in listed)
-    print_pages(options, named, columns, name="lock")
+    print_pages(options, (with_full_names("lock", rows) for rows in listed), columns, name="lock")
 
 
 @lock.command()
@@ -48,7 +67,7 @@ def list_locks(namespace: str | None) -> None:
 def show(name: str) -> None:
     """Show the holders of a lock, and the queue of waiting owners."""
     options = options_of()
-    row = options.get(lock_path(name))
+    row: LockView = options.get(lock_path(name))
     waiting = enumerate(row["line"], 1)
     lost = enumerate(row["lost"], 1)
     lines = [
@@ -62,31 +81,31 @@ def show(name: str) -> None:
     print_record(options, row, lines)
 
 
-def _name(row: Row) -> str:
+def _name(row: LockView) -> str:
     return short_name(f"{row['namespace']}/{row['name']}")
 
 
-def _kind(row: Row) -> str:
+def _kind(row: LockView) -> str:
     if row["kind"] is None:
         return "–"
     return f"{row['kind']} of {row['permits']}" if row["kind"] == "semaphore" else str(row["kind"])
 
 
-def _holders(row: Row) -> str:
+def _holders(row: LockView) -> str:
     owners = [holder["owner"] for holder in row["holders"]]
     more = f" and {len(owners) - 1} more" if len(owners) > 1 else ""
     return f"{owners[0]}{more}" if owners else "–"
 
 
-def _since(row: Row) -> str:
+def _since(row: Holder | Waiter) -> str:
     return format_instant(row["since"], options_of())
 
 
-def _holder(row: Row) -> str:
+def _holder(row: Holder) -> str:
     return f"{_owner(row)}token {row['token']}, since {_since(row)}"
 
 
-def _owner(row: Row) -> str:
+def _owner(row: ClaimView) -> str:
     # If a job's definition asks for the lock, the owner is "run ID", which already names the run.
     run = f", run {row['run']}" if row["run"] and row["owner"] != f"run {row['run']}" else ""
     return f"{row['owner']}{run}{', reads' if row['shared'] else ''}, "
@@ -103,9 +122,11 @@ def release(name: str, token: int) -> None:
 
     Exit code 6: the lock is no longer held under TOKEN. Nothing was changed.
     """
+    from peercron.api import locks as api
+
     options = options_of()
-    options.post(lock_path(name, ":release"), {"token": token})
-    print_message(options, f"{name} is released")
+    row = options.call(api.RELEASE, api.TokenBody(token), name_parameters("lock", name))
+    print_result(options, row, f"{name} is released", name="lock")
 
 
 @lock.command(
@@ -147,15 +168,16 @@ def acquire(
     Without COMMAND, the fencing token is printed, and the lock stays held until --ttl expires. The exit code is 124 if
     the lock is not free within --wait.
     """
+    from peercron.api.locks import AcquireBody
     from peercron.cli.run_under_lock import HeldLock, run_under_lock
 
-    fields: dict[str, Any] = {"owner": owner, "kind": kind, "permits": permits, "shared": shared}
-    held = HeldLock(options_of(), name, {key: value for key, value in fields.items() if value}, ttl_s=ttl, wait_s=wait)
+    body = AcquireBody(owner or "", kind=kind, permits=permits or 1, shared=shared)
+    held = HeldLock(options_of(), name, body, ttl_s=ttl, wait_s=wait)
     held.acquire()
     if command:
         return run_under_lock(held, command)
     options = options_of()
-    row = {"lock": held.key, "token": held.token, "expires_in": ttl}
+    row: Granted = {"lock": held.key, "token": held.token, "expires_in": ttl}
     if options.output in ("table", "wide"):
         click.echo(held.token)
     else:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast
 
 import click
 
@@ -24,18 +24,20 @@ if TYPE_CHECKING:
     from typing_extensions import TypeVar as DefaultTypeVar
 
     R = DefaultTypeVar("R", bound=Mapping[str, object], default=Row)
+    R_contra = DefaultTypeVar("R_contra", bound=Mapping[str, object], default=Row, contravariant=True)
 else:
+    R_contra = TypeVar("R_contra", bound=Mapping[str, object], contravariant=True)
     R = TypeVar("R", bound=Mapping[str, object])
 #: The smallest width to which a column is cut, in characters.
 NARROWEST: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Column(Generic[R]):
+class Column(Generic[R_contra]):
     """A column of a table: its title, and a function that returns a row's text. `wide`: shown only with -o wide."""
 
     title: str
-    text: Callable[[R], str]
+    text: Callable[[R_contra], str]
     wide: bool = False
 
 
@@ -276,6 +278,14 @@ def print_message(options: Options, text: str) -> None:
         click.echo(printable(text, keep="\n"))
 
 
+def print_result(options: Options, row: Row, text: str, name: str = "name") -> None:
+    """Print the result of a change: `text` for people, or `row` for programs. `name` is the key that -o name prints."""
+    if options.output in ("table", "wide"):
+        print_message(options, text)
+    else:
+        print_record(options, row, (), name)
+
+
 def format_instant(instant: str | None, options: Options, timezone: str = "UTC") -> str:
     """Format an instant: relative to now if colors are on, otherwise as a time in `timezone`. None becomes a dash."""
     if instant is None:
@@ -301,6 +311,11 @@ def local_time(instant: str, timezone: str) -> str:
     at = datetime.fromisoformat(instant).replace(microsecond=0)
     zone = zone_named(timezone)
     return (at.astimezone(zone) if zone is not None else at).isoformat().replace("+00:00", "Z")
+
+
+def with_full_names(key: str, rows: Sequence[R]) -> list[R]:
+    """Return the rows, each with "namespace/name" under `key` as its first field."""
+    return [cast("R", {key: f"{row['namespace']}/{row['name']}", **row}) for row in rows]
 
 
 def short_name(key: str) -> str:

@@ -20,7 +20,7 @@ def pages(
     filters: Mapping[str, Any] | None = None,
     most: int = sys.maxsize,
     answers: list[Row] | None = None,
-) -> Iterator[list[Row]]:
+) -> Iterator[list[Any]]:
     """Yield the pages of a list of the API, one after another. The first page may be empty.
 
     `key` is the field of a response that holds the rows. At most `most` rows are yielded in total. If `answers` is

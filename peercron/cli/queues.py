@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -13,21 +13,26 @@ from peercron.cli.errors import NOT_FOUND, OK, WAITED_TOO_LONG
 from peercron.cli.options import common, confirm, duration, options_of, yes_option
 from peercron.cli.output import (
     Column,
-    Row,
     format_instant,
     print_message,
     print_pages,
     print_record,
+    print_result,
     print_rows,
     short_name,
+    with_full_names,
 )
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import queue_path
+from peercron.client.request_encoding import format_duration, name_parameters
 from peercron.clock import SystemClock
 from peercron.units import counted
 
 if TYPE_CHECKING:
-    from peercron.client import Connection
+    from collections.abc import Iterator
+
+    from peercron.api.queues import ItemBody, ItemView, Peeked, PeekedItem, QueueView, ReceiveBody, Received, Settled
+    from peercron.cli.options import Options
 
 #: Maximum time for which one request waits at a node. A longer --wait takes several requests.
 WAIT_S_MAX = 600.0
@@ -46,14 +51,11 @@ def queue() -> None:
     """
 
 
-def _given(**fields: Any) -> dict[str, Any]:
-    """Return the fields that are not None."""
-    return {name: value for name, value in fields.items() if value is not None}
+def _path(name: str) -> dict[str, str]:
+    return name_parameters("queue", name)
 
 
 def _milliseconds(duration_s: float | None) -> str | None:
-    from peercron.client.request_encoding import format_duration
-
     return None if duration_s is None else format_duration(duration_s)
 
 
@@ -63,9 +65,9 @@ def _milliseconds(duration_s: float | None) -> str | None:
 def list_queues(namespace: str | None) -> None:
     """List all queues with their item counts."""
     options = options_of()
-    listed = pages(options, "/v1/queues", "queues", _given(namespace=namespace))
-    columns = (
-        Column("QUEUE", lambda row: short_name(row["queue"])),
+    listed: Iterator[list[QueueView]] = pages(options, "/v1/queues", "queues", {"namespace": namespace})
+    columns: tuple[Column[QueueView], ...] = (
+        Column("QUEUE", lambda row: short_name(f"{row['namespace']}/{row['name']}")),
         Column("ITEMS", lambda row: str(row["items"])),
         Column("READY", lambda row: str(row["ready"])),
         Column("DELAYED", lambda row: str(row["delayed"])),
@@ -75,8 +77,7 @@ def list_queues(namespace: str | None) -> None:
         Column("VISIBILITY", lambda row: row["visibility"], wide=True),
         Column("MAX ATTEMPTS", lambda row: str(row["max_attempts"] or "–"), wide=True),
     )
-    named = ([{"queue": f"{row['namespace']}/{row['name']}", **row} for row in rows] for rows in listed)
-    print_pages(options, named, columns, name="queue")
+    print_pages(options, (with_full_names("queue", rows) for rows in listed), columns, name="queue")
 
 
 @queue.command()
@@ -96,24 +97,29 @@ def put(
 
     Valid JSON is stored as JSON, everything else as text or bytes.
     """
+    from peercron.api import queues as api
+
     options = options_of()
     content = payload.encode() if payload is not None else sys.stdin.buffer.read()
-    body = _payload(content) | _given(key=key, priority=priority, group=group, delay=_milliseconds(delay))
-    row = options.post(queue_path(name, "/items"), body)
+    body = api.ItemBody(key=key, priority=priority or 0, group=group, delay=_milliseconds(delay) or "0s")
+    row = options.call(api.PUT_ITEM, _with_payload(body, content), _path(name))
     print_record(options, row, [("item", str(row["id"])), ("queue", row["queue"])], name="id")
 
 
-def _payload(content: bytes) -> dict[str, Any]:
+def _with_payload(body: ItemBody, content: bytes) -> ItemBody:
+    """Set the payload: JSON if the content is valid JSON, or else text or bytes."""
     from base64 import b64encode
 
     try:
         text = content.decode()
     except UnicodeDecodeError:
-        return {"payload_base64": b64encode(content).decode()}
+        body.payload_base64 = b64encode(content).decode()
+        return body
     try:
-        return {"payload": json.loads(text, parse_constant=_refuse_constant)}
+        body.payload = json.loads(text, parse_constant=_refuse_constant)
     except (ValueError, RecursionError):
-        return {"payload": text}
+        body.payload = text
+    return body
 
 
 def _refuse_constant(word: str) -> None:
@@ -142,35 +148,39 @@ def get(name: str, most: int, wait: float, visibility: float | None, ack: bool) 
     """
     from socket import gethostname
 
+    from peercron.api import queues as api
+
     options = options_of()
-    body = _given(max=most, visibility=_milliseconds(visibility), owner=f"{gethostname()}/cli")
-    connection = options.connection()
-    row = _receive(connection, queue_path(name, ":receive"), body, wait)
+    body = api.ReceiveBody(most, visibility=_milliseconds(visibility) or "0s", owner=f"{gethostname()}/cli")
+    row = _receive(options, name, body, wait)
     if row["token"] is None:
         click.echo(f"peercron: queue {name} has no item that is ready", err=True)
         return WAITED_TOO_LONG if wait else NOT_FOUND
     acked = False
     try:
         if ack:
-            connection.request("POST", queue_path(name, ":ack"), {"token": row["token"]})
+            options.call(api.ACK, api.AckItemsBody(row["token"]), _path(name))
             acked = True
     finally:  # print the items even if the ack request raised an error: they may be gone from the queue anyway
         _print_delivery(row, name, acked=acked)
     return OK
 
 
-def _receive(connection: Connection, path: str, body: dict[str, Any], wait_s: float) -> Row:
+def _receive(options: Options, name: str, body: ReceiveBody, wait_s: float) -> Received:
     """Receive items. If none is ready, wait for one. A wait longer than WAIT_S_MAX takes several requests."""
+    from peercron.api import queues as api
+
     clock = SystemClock()
     until_s = clock.monotonic() + wait_s
     while True:
         left_s = max(0.0, min(WAIT_S_MAX, until_s - clock.monotonic()))
-        row: Row = connection.request("POST", path, body | {"wait": _milliseconds(left_s)}, answer_s=left_s).json
+        body.wait = format_duration(left_s)
+        row = options.call(api.RECEIVE, body, _path(name), answer_s=left_s)
         if row["token"] is not None or clock.monotonic() >= until_s:
             return row
 
 
-def _print_delivery(row: Row, name: str, *, acked: bool) -> None:
+def _print_delivery(row: Received, name: str, *, acked: bool) -> None:
     options = options_of()
     if options.output in ("json", "jsonl", "yaml"):
         print_record(options, row, [])
@@ -182,13 +192,13 @@ def _print_delivery(row: Row, name: str, *, acked: bool) -> None:
         print_message(options, text)
 
 
-def _payload_text(row: Row) -> str:
+def _payload_text(row: ItemView) -> str:
     if "payload_base64" in row:
         return f"base64:{row['payload_base64']}"
     return row["payload"] if isinstance(row["payload"], str) else json.dumps(row["payload"], ensure_ascii=False)
 
 
-_ITEM_COLUMNS = (
+_ITEM_COLUMNS: tuple[Column[ItemView], ...] = (
     Column("ITEM", lambda row: str(row["id"])),
     Column("ATTEMPT", lambda row: str(row["attempts"])),
     Column("PRIORITY", lambda row: str(row["priority"]), wide=True),
@@ -196,7 +206,7 @@ _ITEM_COLUMNS = (
     Column("KEY", lambda row: row["key"] or "–", wide=True),
     Column("PAYLOAD", _payload_text),
 )
-_PEEK_COLUMNS = (
+_PEEK_COLUMNS: tuple[Column[PeekedItem], ...] = (
     *_ITEM_COLUMNS[:1],
     Column("STATE", lambda row: row["state"]),
     *_ITEM_COLUMNS[1:-1],
@@ -216,7 +226,9 @@ def ack(name: str, token: int, items: tuple[int, ...]) -> None:
 
     If no ITEM is given, all of them are acknowledged.
     """
-    _settle(name, ":ack", {"token": token, "items": list(items)}, "acknowledged")
+    from peercron.api import queues as api
+
+    _print_settled(options_of().call(api.ACK, api.AckItemsBody(token, items=list(items)), _path(name)), "acknowledged")
 
 
 @queue.command()
@@ -231,15 +243,15 @@ def nack(name: str, token: int, items: tuple[int, ...], delay: float | None, rea
 
     If no ITEM is given, all of them are returned. After its last attempt, an item becomes a dead letter instead.
     """
-    body = {"token": token, "items": list(items)} | _given(delay=_milliseconds(delay), reason=reason)
-    _settle(name, ":nack", body, "given back")
+    from peercron.api import queues as api
+
+    body = api.NackItemsBody(token, items=list(items), delay=_milliseconds(delay) or "0s", reason=reason)
+    _print_settled(options_of().call(api.NACK, body, _path(name)), "given back")
 
 
-def _settle(name: str, action: str, body: dict[str, Any], result: str) -> None:
-    options = options_of()
-    row = options.post(queue_path(name, action), body)
+def _print_settled(row: Settled, result: str) -> None:
     left = f", {row['left']} still in flight under this token" if row["left"] else ""
-    print_message(options, f"{result}{left}")
+    print_result(options_of(), row, f"{result}{left}", name="token")
 
 
 @queue.command()
@@ -251,7 +263,8 @@ def _settle(name: str, action: str, body: dict[str, Any], result: str) -> None:
 def peek(name: str, count: int) -> None:
     """Show the next items of a queue without receiving them."""
     options = options_of()
-    print_rows(options, options.get(queue_path(name, "/items"), limit=count)["items"], _PEEK_COLUMNS, name="id")
+    peeked: Peeked = options.get(queue_path(name, "/items"), limit=count)
+    print_rows(options, peeked["items"], _PEEK_COLUMNS, name="id")
 
 
 @queue.command()
@@ -260,10 +273,13 @@ def peek(name: str, count: int) -> None:
 @common()
 def purge(name: str, yes: bool) -> None:
     """Delete all items of a queue, including those in flight."""
+    from peercron.api import queues as api
+    from peercron.api.endpoint import NoQuery
+
     options = options_of()
     confirm(f"delete all items of queue {name}?", yes=yes)
-    row = options.connection().request("DELETE", queue_path(name, "/items")).json
-    print_message(options, f"{counted(row['purged'], 'item')} deleted")
+    row = options.call(api.PURGE, NoQuery(), _path(name))
+    print_result(options, row, f"{counted(row['purged'], 'item')} deleted", name="queue")
 
 
 @queue.command()
@@ -272,14 +288,17 @@ def purge(name: str, yes: bool) -> None:
 @common()
 def replay(name: str, most: int | None) -> None:
     """Move the dead letters of QUEUE back into it."""
+    from peercron.api import queues as api
+
     options, moved = options_of(), 0
-    while most is None or moved < most:
+    while True:
         batch = REPLAY_BATCH if most is None else min(REPLAY_BATCH, most - moved)
-        count = options.post(queue_path(name, ":replay"), {"max": batch})["replayed"]
-        moved += count
-        if count < batch:
+        row = options.call(api.REPLAY, api.ReplayBody(batch), _path(name))
+        moved += row["replayed"]
+        if row["replayed"] < batch or moved == most:
             break
-    print_message(options, f"{counted(moved, 'item')} moved back")
+    row["replayed"] = moved
+    print_result(options, row, f"{counted(moved, 'item')} moved back", name="queue")
 
 
 @queue.command("set")
@@ -295,10 +314,19 @@ def replay(name: str, most: int | None) -> None:
 @common()
 def set_queue(name: str, visibility: float | None, max_attempts: int | None, dead_letters: str | None) -> None:
     """Create a queue, or change its settings. Options that are not given return to their defaults."""
+    from peercron.api import queues as api
+
     options = options_of()
-    body = _given(visibility=_milliseconds(visibility), max_attempts=max_attempts, dead_letters=dead_letters)
-    row = options.connection().request("PUT", queue_path(name), body).json
-    lines = [(setting, str(row[setting])) for setting in ("visibility", "max_attempts", "dead_letters", "items")]
+    body = api.QueueBody(visibility=_milliseconds(visibility), dead_letters=dead_letters)
+    if max_attempts is not None:
+        body.max_attempts = max_attempts
+    row = options.call(api.PUT, body, _path(name))
+    lines = [
+        ("visibility", row["visibility"]),
+        ("max_attempts", str(row["max_attempts"])),
+        ("dead_letters", row["dead_letters"]),
+        ("items", str(row["items"])),
+    ]
     print_record(options, row, [("queue", f"{row['namespace']}/{row['name']}"), *lines])
 
 
@@ -307,6 +335,9 @@ def set_queue(name: str, visibility: float | None, max_attempts: int | None, dea
 @common()
 def rm(name: str) -> None:
     """Delete an empty queue and its settings."""
+    from peercron.api import queues as api
+    from peercron.api.endpoint import NoQuery
+
     options = options_of()
-    options.connection().request("DELETE", queue_path(name))
-    print_message(options, f"queue {name} deleted")
+    row = options.call(api.DELETE, NoQuery(), _path(name))
+    print_result(options, row, f"queue {name} deleted", name="deleted")

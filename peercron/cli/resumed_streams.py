@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from threading import Event
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import quote
 
 from peercron.errors import NoLeader, Unreachable
 
 if TYPE_CHECKING:
+    from peercron.api.streams import KeyChange
     from peercron.client import Connection
 
 #: Pause before a broken stream is resumed.
@@ -18,7 +19,7 @@ PAUSE_S = 0.3
 Row = dict[str, Any]
 
 
-def watch_keys(connection: Connection, namespace: str, prefix: str, after: int | None) -> Iterator[Row]:
+def watch_keys(connection: Connection, namespace: str, prefix: str, after: int | None) -> Iterator[KeyChange]:
     """Yield every change to the keys with this prefix, indefinitely.
 
     Starts after the state index `after`, or now if `after` is None. Raises the same errors as `follow`.
@@ -26,7 +27,7 @@ def watch_keys(connection: Connection, namespace: str, prefix: str, after: int |
     path, params = f"/v1/state/{quote(namespace, safe='')}/", {"watch": "1", "prefix": prefix}
     start = {} if after is None else {"from": str(after)}
     rows = follow(connection, path, params, start, lambda row: row.get("index", row.get("revision")))
-    return (row for row in rows if "key" in row)
+    return (cast("KeyChange", row) for row in rows if "key" in row)
 
 
 def follow(

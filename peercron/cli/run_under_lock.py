@@ -11,18 +11,20 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from types import FrameType
-from typing import Any
 
 import click
+import msgspec
 
+from peercron.api import locks as api
 from peercron.cli import lock_watchdog
 from peercron.cli.errors import FAILED
 from peercron.cli.options import Options
-from peercron.cli.route_paths import lock_path
 from peercron.client import Connection
+from peercron.client.endpoints import call_blocking
+from peercron.client.request_encoding import name_parameters
 from peercron.clock import LeaseClock
 from peercron.errors import ConfigError, PeercronError, Refused, Unreachable
 from peercron.host.exec_errors import explain_exec_error
@@ -52,18 +54,21 @@ class HeldLock:
     Args:
         options: the options of the command, with the addresses of the cluster.
         name: the name of the lock.
-        fields: further fields of the acquire request: owner, kind, permits, shared.
+        body: the acquire request with its owner (empty: this thread), kind, permits and shared.
         ttl_s: the lock expires when it is not renewed for this long.
         wait_s: how long to wait in the lock's queue.
     """
 
-    def __init__(self, options: Options, name: str, fields: Mapping[str, Any], *, ttl_s: float, wait_s: float) -> None:
+    def __init__(self, options: Options, name: str, body: api.AcquireBody, *, ttl_s: float, wait_s: float) -> None:
         self._connection = options.connection()
         self._timeout_s = options.timeout_s
         self._clock = LeaseClock()
-        self._name, self.ttl_s, self._wait_s = name, ttl_s, wait_s
+        self._path, self.ttl_s, self._wait_s = name_parameters("lock", name), ttl_s, wait_s
         self.key = name if "/" in name else f"default/{name}"
-        self._body = {"owner": _owner(), "request": secrets.token_hex(12)} | _attempt_fields() | dict(fields)
+        run, attempt = _current_attempt()
+        self._body = msgspec.structs.replace(
+            body, owner=body.owner or _owner(), ttl=ttl_s, request=secrets.token_hex(12), run=run, attempt=attempt
+        )
         #: Fencing token. 0 until the lock is held.
         self.token = 0
         #: When the lock expires, in seconds of LeaseClock.
@@ -80,18 +85,18 @@ class HeldLock:
         while True:
             sent_s = self._clock.monotonic()
             left_s = max(0.0, min(WAIT_S_MAX, deadline_s - sent_s))
-            body = self._body | {"ttl": self.ttl_s, "wait": left_s}
+            self._body.wait = left_s
             try:
                 # `again=True` is safe: a repeated request keeps its place in the queue, even at another node.
-                answer = self._connection.request(
-                    "POST", lock_path(self._name, ":acquire"), body, answer_s=min(left_s, ASK_AGAIN_S), again=True
-                ).json
+                answer = call_blocking(
+                    self._connection, api.ACQUIRE, self._body, self._path, answer_s=min(left_s, ASK_AGAIN_S), again=True
+                )
             except PeercronError as error:
                 if not self._may_ask_again(error, deadline_s):
                     raise
                 threading.Event().wait(PAUSE_S)
                 continue
-            self.token, self.expires_at_s = answer["token"], sent_s + answer["expires_in"]
+            self.token, self.expires_at_s = answer["token"], sent_s + (answer["expires_in"] or 0)
             if self.left_s > 0:
                 return
             # The answer took so long that another client may hold the lock by now. So repeat the request at least once.
@@ -122,18 +127,18 @@ class HeldLock:
         like = self._connection
         connection = Connection(like.addresses, timeout_s, like.token, like.ca_file)
         try:
-            answer = connection.request("POST", lock_path(self._name, ":renew"), {"token": self.token}, again=True).json
+            answer = call_blocking(connection, api.RENEW, api.TokenBody(self.token), self._path, again=True)
         except Refused as error:
             return error.code != "stale_token"
         except PeercronError:
             return True
-        self.expires_at_s = sent_s + answer["expires_in"]
+        self.expires_at_s = sent_s + (answer["expires_in"] or 0)
         return True
 
     def release(self) -> None:
         """Release the lock. Does nothing if it was lost."""
         try:
-            self._connection.request("POST", lock_path(self._name, ":release"), {"token": self.token}, again=True)
+            call_blocking(self._connection, api.RELEASE, api.TokenBody(self.token), self._path, again=True)
         except Refused:
             return
         except PeercronError as error:
@@ -278,14 +283,14 @@ def _owner() -> str:
     return f"{process_name(None)}/{threading.current_thread().name}"
 
 
-def _attempt_fields() -> dict[str, Any]:
-    """Return the request fields that tie the lock to the current attempt, or {} if this program is not part of a run.
+def _current_attempt() -> tuple[str | None, int]:
+    """Return the run id and the token that tie the lock to an attempt, or (None, 0) outside a run.
 
     The cluster releases such a lock when the attempt ends.
     """
     run_id = os.environ.get("PEERCRON_RUN_ID")
     token = os.environ.get("PEERCRON_ATTEMPT_TOKEN") or os.environ.get("PEERCRON_FENCING_TOKEN", "")
-    return {"run": run_id, "attempt": int(token)} if run_id and token.isdigit() else {}
+    return (run_id, int(token)) if run_id and token.isdigit() else (None, 0)
 
 
 def _environment(lock: HeldLock) -> dict[str, str]:

@@ -5,17 +5,24 @@ from __future__ import annotations
 import json
 import sys
 from itertools import islice
-from typing import Any
+from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 import click
 
 from peercron.cli.errors import conflict_advice
 from peercron.cli.options import common, duration, options_of
-from peercron.cli.output import Column, print_line, print_message, print_pages, print_record
+from peercron.cli.output import Column, print_line, print_pages, print_record, print_result
 from peercron.cli.pagination import pages
 from peercron.cli.resumed_streams import watch_keys
 from peercron.cli.route_paths import key_path
+from peercron.client.request_encoding import format_duration, key_parameters, revision_header
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from peercron.api.shared_state import KeyEntry, Written
+    from peercron.api.streams import KeyChange
 
 #: Advice for conflicts. Here a conflict always means that the key does not have the revision that the user gave.
 _WRONG_REVISION = "the key was changed meanwhile: read it again, and retry with its new revision"
@@ -75,17 +82,14 @@ def cas(key: str, revision: int, value: str | None, ttl: float | None) -> None:
 
 
 def _put(key: str, value: str | None, if_revision: int | None, ttl: float | None) -> None:
-    from peercron.client.request_encoding import revision_header
-
     options = options_of()
     content = value.encode() if value is not None else sys.stdin.buffer.read()
-    headers = revision_header(if_revision)
+    params, headers = {} if ttl is None else {"ttl": format_duration(ttl)}, revision_header(if_revision)
     with conflict_advice(_WRONG_REVISION):
-        answer = options.connection().request("PUT", key_path(key), content, params=_ttl(ttl), headers=headers).json
-    if options.output in ("table", "wide"):
-        print_message(options, f"{key} is at revision {answer['revision']}")
-    else:
-        print_record(options, answer, (), name="revision")
+        answer: Written = (
+            options.connection().request("PUT", key_path(key), content, params=params, headers=headers).json
+        )
+    print_result(options, answer, f"{key} is at revision {answer['revision']}", name="revision")
 
 
 @state.command(context_settings={"ignore_unknown_options": True})
@@ -98,18 +102,14 @@ def incr(key: str, by: int, ttl: float | None) -> None:
 
     BY is 1 by default, and may be negative. A key that does not exist counts as 0.
     """
-    options = options_of()
-    answer = options.post(key_path(key, ":incr"), {"by": by} | _ttl(ttl))
+    from peercron.api import shared_state as api
+
+    options, body = options_of(), api.IncrBody(by, None if ttl is None else format_duration(ttl))
+    answer = options.call(api.INCR, body, key_parameters(key))
     if options.output in ("table", "wide"):
         click.echo(answer["value"])
     else:
         print_record(options, answer, (), name="value")
-
-
-def _ttl(ttl: float | None) -> dict[str, str]:
-    from peercron.client.request_encoding import format_duration
-
-    return {} if ttl is None else {"ttl": format_duration(ttl)}
 
 
 @state.command()
@@ -118,12 +118,13 @@ def _ttl(ttl: float | None) -> dict[str, str]:
 @common()
 def rm(key: str, if_revision: int | None) -> None:
     """Delete a key."""
-    from peercron.client.request_encoding import revision_header
+    from peercron.api import shared_state as api
+    from peercron.api.endpoint import NoQuery
 
     options = options_of()
     with conflict_advice(_WRONG_REVISION):
-        options.connection().request("DELETE", key_path(key), headers=revision_header(if_revision))
-    print_message(options, f"{key} is deleted")
+        row = options.call(api.DELETE, NoQuery(), key_parameters(key), headers=revision_header(if_revision))
+    print_result(options, row, f"{key} is deleted", name="deleted")
 
 
 @state.command("list")
@@ -133,8 +134,10 @@ def rm(key: str, if_revision: int | None) -> None:
 def list_keys(namespace: str, prefix: str) -> None:
     """List the keys of a namespace. NAMESPACE defaults to "default"."""
     options = options_of()
-    listed = pages(options, f"/v1/state/{quote(namespace, safe='')}/", "keys", {"prefix": prefix})
-    columns = (
+    listed: Iterator[list[KeyEntry]] = pages(
+        options, f"/v1/state/{quote(namespace, safe='')}/", "keys", {"prefix": prefix}
+    )
+    columns: tuple[Column[KeyEntry], ...] = (
         Column("KEY", lambda row: row["key"]),
         Column("SIZE", lambda row: str(row["size"])),
         Column("REVISION", lambda row: str(row["revision"])),
@@ -161,7 +164,7 @@ def watch(namespace: str, prefix: str, after: int | None, count: int | None) -> 
             click.echo(change["key"] if options.output == "name" else json.dumps(change))
 
 
-def _new_value(change: dict[str, Any]) -> str:
+def _new_value(change: KeyChange) -> str:
     if change.get("deleted"):
         return "(deleted)"
     return f"base64:{change['base64']}" if "base64" in change else json.dumps(change["value"], ensure_ascii=False)

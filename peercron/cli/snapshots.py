@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -19,6 +19,9 @@ from peercron.core.limits import RESTORE_BYTES_MAX
 from peercron.errors import PeercronError, Refused
 from peercron.units import counted
 from peercron.wire.snapshot_file import Header, SnapshotFileReader
+
+if TYPE_CHECKING:
+    from peercron.api.snapshots import Restored
 
 PATH = "/v1/snapshot"
 PIECE_BYTES = 256 * 1024
@@ -106,7 +109,7 @@ def restore(file: Path, force: bool, yes: bool) -> None:
         if error.code != "conflict" or force:
             raise
         raise Conflict(error.message, error.index, "--force replaces the data of the cluster") from None
-    row = answer.json
+    row: Restored = answer.json
     lines = [("restored", _summary(header)), ("generation", str(row["generation"])), ("index", str(row["index"]))]
     print_record(options, row, lines, name="generation")
 

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from peercron.client.background_retries import UnfinishedRequests
+from peercron.client.endpoints import arguments_of
 from peercron.client.leases import Grant, Lease, RenewedLease
 from peercron.client.locks import ASK_AGAIN_S, WAIT_S_MAX, Lock, LockOptions
 from peercron.client.session import SessionManager
@@ -45,18 +46,21 @@ def client(monkeypatch: pytest.MonkeyPatch) -> Client:
 @pytest.mark.parametrize(
     ("options", "client", "body"),
     [
-        ({}, 7, {"client": 7, "permits": 1, "shared": False}),
-        ({"ttl": "5s"}, 0, {"ttl": "5000ms", "permits": 1, "shared": False}),
-        ({"run": "r/1", "attempt": 3}, 0, {"run": "r/1", "attempt": 3, "permits": 1, "shared": False}),
-        ({"kind": "rw", "shared": True}, 7, {"client": 7, "kind": "rw", "permits": 1, "shared": True}),
-        ({"permits": 3}, 7, {"client": 7, "permits": 3, "shared": False}),
+        ({}, 7, {"client": 7}),
+        ({"ttl": "5s"}, 0, {"ttl": "5000ms"}),
+        ({"run": "r/1", "attempt": 3}, 0, {"run": "r/1", "attempt": 3}),
+        ({"kind": "rw", "shared": True}, 7, {"client": 7, "kind": "rw", "shared": True}),
+        ({"permits": 3}, 7, {"client": 7, "permits": 3}),
     ],
 )
 def test_a_request_has_only_the_options_that_were_given(
     options: dict[str, Any], client: int, body: dict[str, Any]
 ) -> None:
     chosen = LockOptions("db", **options)
-    assert chosen.body("me", "q", 1.5, client) == {"owner": "me", "wait": "1500ms", "request": "q"} | body
+    assert (
+        arguments_of(chosen.body("me", "q", 1.5, client))["body"]
+        == {"owner": "me", "wait": "1500ms", "request": "q"} | body
+    )
     assert chosen.needs_session == (client != 0)
 
 
@@ -94,7 +98,7 @@ def test_a_wait_goes_on_after_errors_until_its_time_is_up(client: Client) -> Non
         await asyncio.sleep(2.0)
         late = client.connection.take()
         assert [(action, body.get("wait"), body.get("token")) for _, action, body in late] == [
-            (ACQUIRE, "0s", None),
+            (ACQUIRE, None, None),  # no `wait`: it must not wait
             (RELEASE, None, 5),
         ]
         await client.close()

@@ -47,7 +47,7 @@ def test_an_item_has_only_the_options_that_were_given(client: Client) -> None:
 
     client.connection.run(test())
     assert [body for *_, body in client.connection.take()] == [
-        {"payload": {"n": 1}, "priority": 0},
+        {"payload": {"n": 1}},
         {"payload_base64": "/w==", "key": "k", "group": "g", "delay": "1000ms", "priority": 2},
     ]
 
@@ -84,7 +84,7 @@ def test_without_a_visibility_timeout_items_belong_to_the_session(client: Client
         await client.sessions.close()
 
     client.connection.run(test())
-    assert client.connection.take(":receive")[0][2] == {"max": 1, "owner": "me", "wait": "0ms", "client": 7}
+    assert client.connection.take(":receive")[0][2] == {"owner": "me", "wait": "0ms", "client": 7}
 
 
 def test_a_long_wait_is_several_requests(client: Client) -> None:

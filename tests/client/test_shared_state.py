@@ -48,7 +48,7 @@ def found(body: bytes, kind: str = "application/json; charset=utf-8") -> Answer:
         (lambda state: state.cas("k", b"x", 3), ("PUT", "default/k", b"x", {}, {"If-Match": '"3"'}), 7),
         (lambda state: state.cas("k", b"x", 3, ttl=2),
          ("PUT", "default/k", b"x", {"ttl": "2000ms"}, {"If-Match": '"3"'}), 7),
-        (lambda state: state.incr("k"), ("POST", "default/k:incr", {"by": 1}, {}, {}), 5),
+        (lambda state: state.incr("k"), ("POST", "default/k:incr", {}, {}, {}), 5),
         (lambda state: state.incr("k", -2, ttl="1s"),
          ("POST", "default/k:incr", {"by": -2, "ttl": "1000ms"}, {}, {}), 5),
         (lambda state: state.delete("k"), ("DELETE", "default/k", None, {}, {}), True),

@@ -14,7 +14,8 @@ from peercron.core.apply import shared_state_history
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import DeleteKey, PutKey
 from peercron.errors import Compacted, Refused
-from peercron.node import shared_state_feed, streaming
+from peercron.http import streaming
+from peercron.node import shared_state_feed
 from peercron.node.shared_state_feed import StateFeed, change_view
 from tests.core.builders import cluster, done
 from tests.http.conftest import Site, StartSite

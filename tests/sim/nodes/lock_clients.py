@@ -142,7 +142,7 @@ async def _serve(request: LockRequestOfClient, node: NodeApi, action: str, body:
     """Do what `peercron.http.routes.locks` does."""
     namespace, _, name = LOCK.partition("/")
     if action == "acquire":
-        wait_ms = parse_duration_ms(body["wait"])
+        wait_ms = parse_duration_ms(body.get("wait", "0s"))
         claim = Claim(
             owner=body["owner"], ttl_ms=parse_duration_ms(body["ttl"]), request=body["request"], delay_ms=LOCK_DELAY_MS
         )
