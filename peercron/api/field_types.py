@@ -57,6 +57,15 @@ else:
             return choice
 
 
+if TYPE_CHECKING:
+    from peercron.text.json_conversion import JsonValue
+
+    #: Any JSON in a response. Only type checkers see the recursive type, because msgspec cannot describe it.
+    AnyJson: TypeAlias = JsonValue
+else:
+    AnyJson = Any
+
+
 #: The key under which `parsed_by` stores its function.
 PARSER: Final = "parser"
 

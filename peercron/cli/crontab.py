@@ -9,7 +9,7 @@ import click
 
 from peercron.cli.errors import FAILED, OK
 from peercron.cli.options import common, options_of, yes_option
-from peercron.cli.output import print_line, print_message, print_rows
+from peercron.cli.output import print_line, print_message, print_record, print_rows
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -154,7 +154,11 @@ def import_(
     owner = owner or crontab_file.source.owner
     if not apply_jobs and not dry_run:
         jobs = [job | {"paused": True} if paused else job for job in report.jobs]
-        click.echo(to_toml({"version": 1, "owner": owner, "jobs": jobs}).encode(), nl=False)
+        document = {"version": 1, "owner": owner, "jobs": jobs}
+        if options.output in ("table", "wide"):
+            click.echo(to_toml(document).encode(), nl=False)
+        else:
+            print_record(options, document, (), name="owner")
         return OK
     task = Import(options, crontab_file, file, owner, host_is_given=about["host"] is not None, paused=paused)
     task.run(dry_run=dry_run, prune=prune, yes=yes)

@@ -11,12 +11,14 @@ from typing import TYPE_CHECKING, Any
 from peercron.cli.jobs.commands import all_jobs
 from peercron.cli.jobs.jobs_toml import apply_changes, plan_changes
 from peercron.cli.options import Options, confirm
-from peercron.cli.output import Row, print_line, print_message, short_name
+from peercron.cli.output import Row, print_line, print_message, print_rows, short_name
 from peercron.cli.read_crontab import CrontabFile
 from peercron.errors import ConfigError, Problem
 from peercron.units import counted
 
 if TYPE_CHECKING:
+    from peercron.api.jobs import JobView
+    from peercron.api.jobs_toml import Change
     from peercron.crontab.reimport import Adoption
 
 #: Feature level of the job key `background`. A cluster refuses the key until all its nodes have this level.
@@ -54,6 +56,7 @@ class Import:
         self._say_what_stays(adoption, prune=prune)
         if not jobs and not (prune and adoption.gone):
             print_message(self.options, "Nothing to do.")
+            self._print_for_programs([])
             return
         if created and adoption.other_hosts and not self.host_is_given:
             message = f"The cluster has jobs from the same file on host {', '.join(adoption.other_hosts)}"
@@ -73,17 +76,24 @@ class Import:
         self._print_changes(changes, adoption)
         if dry_run:
             print_message(self.options, f"would change: {_count(changes)}")
+            self._print_for_programs(changes)
             return
         if adoption.taken_over or adoption.gone:
             deleted = f"delete {counted(len(adoption.gone), 'job')}" if adoption.gone else ""
             taken = f"take over {counted(len(adoption.taken_over), 'job')}" if adoption.taken_over else ""
             confirm(f"{' and '.join(filter(None, (deleted, taken)))}?", yes=yes)
         answer = apply_changes(self.options, document, prune=prune)
+        self._print_for_programs(answer["changes"])
         print_message(self.options, f"{counted(len(jobs), 'job')} of {self.file}, {answer['changed']} changed")
         self._say_who_runs_them(jobs, node)
         self._say_how_to_stop_cron(created)
 
-    def _check_nodes(self, existing: Sequence[Row]) -> None:
+    def _print_for_programs(self, changes: Sequence[Change]) -> None:
+        """Print the changes as `peercron apply` does, if the output format is one for programs."""
+        if self.options.output not in ("table", "wide"):
+            print_rows(self.options, changes, (), name="job")
+
+    def _check_nodes(self, existing: Sequence[JobView]) -> None:
         """Raise ConfigError if this import and the previous one both use --node, but have no node in common.
 
         The file may then come from another host, and its import would replace the jobs of the previous host.
@@ -109,7 +119,7 @@ class Import:
             print_message(self.options, f"{message}. They stay, because they may belong to another host or user.")
             print_message(self.options, f"If you no longer need these jobs, delete them: {command}")
 
-    def _print_changes(self, changes: Sequence[dict[str, Any]], adoption: Adoption) -> None:
+    def _print_changes(self, changes: Sequence[Change], adoption: Adoption) -> None:
         if not self.options.for_people:
             return
         jobs = {job["name"]: job for job in adoption.jobs}
@@ -182,5 +192,5 @@ def _summary(job: dict[str, Any]) -> str:
     return f"{cron_in_words(job['schedule'])} ({job.get('timezone', 'UTC')}){user}"
 
 
-def _count(changes: Sequence[dict[str, Any]]) -> str:
+def _count(changes: Sequence[Change]) -> str:
     return counted(sum(change["action"] in _SIGNS for change in changes), "job")

@@ -12,7 +12,6 @@ from peercron.cli.completion import named
 from peercron.cli.options import Options, common, name_and_value, options_of
 from peercron.cli.output import print_line, print_message, print_record, to_yaml
 from peercron.cli.resumed_streams import follow, read_rows
-from peercron.cli.route_paths import resource_path
 from peercron.errors import Compacted
 from peercron.units import counted
 
@@ -111,9 +110,13 @@ def emit(name: str, params: tuple[str, ...]) -> None:
 
     Paused jobs do not start. The overlap policy of each job applies.
     """
+    from peercron.api.external_triggers import EMIT_EVENT
+    from peercron.api.jobs import RunBody
+    from peercron.client.request_encoding import checked_name
+
     options = options_of()
-    body = {"params": dict(name_and_value(text, "--param") for text in params)}
-    answer = options.connection().request("POST", resource_path("events", name), body).json
+    body = RunBody(dict(name_and_value(text, "--param") for text in params))
+    answer = options.call(EMIT_EVENT, body, {"name": checked_name("event", name)})
     if not options.for_people:
         print_record(options, answer, (), name="event")
     print_message(options, f"event {answer['event']} reached {counted(answer['jobs'], 'job')}")

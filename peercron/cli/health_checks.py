@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 import click
 
 from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.options import Options, common, options_of
-from peercron.cli.output import Column, Row, format_instant, print_message, print_rows, short_name
+from peercron.cli.output import Column, format_instant, print_message, print_rows, short_name
+
+if TYPE_CHECKING:
+    from peercron.api.health_checks import Health, HealthList
 
 
 @click.command()
@@ -17,7 +20,8 @@ from peercron.cli.output import Column, Row, format_instant, print_message, prin
 def health(job: str | None) -> int:
     """Show the results of the health checks of all jobs, or of JOB. Exit code 5 if a check does not pass."""
     options = options_of()
-    rows = options.get("/v1/health", **({"job": job} if job else {}))["health"]
+    listed: HealthList = options.get("/v1/health", job=job or None)
+    rows = listed["health"]
     if rows or not options.for_people:
         print_rows(options, rows, _columns(options), name="check")
     else:
@@ -26,7 +30,7 @@ def health(job: str | None) -> int:
     return OK if all(row["well"] for row in rows) else DEGRADED
 
 
-def _columns(options: Options) -> tuple[Column, ...]:
+def _columns(options: Options) -> tuple[Column[Health], ...]:
     return (
         Column("JOB", lambda row: short_name(row["job"])),
         Column("NODE", lambda row: row["node"]),
@@ -38,16 +42,16 @@ def _columns(options: Options) -> tuple[Column, ...]:
     )
 
 
-def _verdict(row: Row) -> str:
+def _verdict(row: Health) -> str:
     return {True: "passed", False: "failed", None: "unknown"}[row["well"]]
 
 
-def _observers(row: Row) -> str:
-    observers: list[dict[str, Any]] = row["observers"]
+def _observers(row: Health) -> str:
+    observers = row["observers"]
     return ", ".join(f"{each['node']} {'passed' if each['well'] else 'failed'}" for each in observers) or "–"
 
 
-def summary_by_node(rows: list[Row], *, of_one_job: bool = False) -> dict[str, str]:
+def summary_by_node(rows: list[Health], *, of_one_job: bool = False) -> dict[str, str]:
     """Return a summary for each node: the checks that do not pass on that node, or "healthy" if all pass.
 
     With `of_one_job`, the texts leave out the name of the job.

@@ -24,7 +24,7 @@ def pages(
     """Yield the pages of a list of the API, one after another. The first page may be empty.
 
     `key` is the field of a response that holds the rows. At most `most` rows are yielded in total. If `answers` is
-    given, each whole response is appended to it.
+    given, each whole response is appended to it. The caller declares the type of the rows.
     """
     place: dict[str, Any] = {}
     count = 0

@@ -18,6 +18,20 @@ def flow_path(flow_id: str, action: str = "") -> str:
     return resource_path("flows", flow_id, action)
 
 
+def job_parameters(name: str) -> dict[str, str]:
+    """Return the path parameters of a job, for `Options.call`."""
+    from peercron.client.request_encoding import checked_name
+
+    return {"name": checked_name("job", name)}
+
+
+def run_parameters(run_id: str) -> dict[str, str]:
+    """Return the path parameters of a run, for `Options.call`."""
+    from peercron.client.request_encoding import checked_name
+
+    return {"id": checked_name("run", run_id)}
+
+
 def lock_path(name: str, action: str = "") -> str:
     from peercron.client.request_encoding import name_path
 

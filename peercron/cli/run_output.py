@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import signal
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 from peercron.cli.errors import FAILED, OK, RUN_STATUS_MAX, WAITED_TOO_LONG
 from peercron.cli.options import Options
 from peercron.cli.output import print_line
 from peercron.cli.route_paths import run_path
 from peercron.errors import Unreachable
+
+if TYPE_CHECKING:
+    from peercron.api.runs import RunList, RunView
+
 
 #: How long one request waits for a run to change.
 WAIT_S = 30
@@ -39,7 +43,7 @@ def follow_run(options: Options, run_id: str, wait_s: float | None) -> int:
     return run_exit_code(run)
 
 
-def run_exit_code(run: Mapping[str, Any]) -> int:
+def run_exit_code(run: RunView) -> int:
     """Return 0 for a success, otherwise the exit code of the last attempt, but at most 125.
 
     Returns 1 if the run did not succeed and its exit code is missing, 0 or negative.
@@ -53,7 +57,7 @@ def run_exit_code(run: Mapping[str, Any]) -> int:
     return min(code, RUN_STATUS_MAX) if code and code > 0 else FAILED
 
 
-def _print_until_ended(options: Options, run_id: str) -> Mapping[str, Any]:
+def _print_until_ended(options: Options, run_id: str) -> RunView:
     printed = 0
     run, index = _read(options, run_id)
     while True:
@@ -66,7 +70,7 @@ def _print_until_ended(options: Options, run_id: str) -> Mapping[str, Any]:
         run, index = _read(options, run_id, index=index, wait=f"{WAIT_S}s")
 
 
-def _read(options: Options, run_id: str, **params: object) -> tuple[Mapping[str, Any], str]:
+def _read(options: Options, run_id: str, **params: object) -> tuple[RunView, str]:
     answer = options.connection().request("GET", run_path(run_id), params=params, answer_s=WAIT_S if params else 0)
     return answer.json, answer.headers["peercron-index"]
 
@@ -92,26 +96,26 @@ def print_output(options: Options, run_id: str, *, follow: bool = False, attempt
         sys.stdout.buffer.flush()
         empty = False
     if empty:
-        run = options.get(run_path(run_id))
+        run: RunView = options.get(run_path(run_id))
         _print_shards(options, run)
         if options.for_people:
             _print_failure(run)
 
 
-def _print_shards(options: Options, run: Mapping[str, Any]) -> None:
+def _print_shards(options: Options, run: RunView) -> None:
     """If several nodes share the run, print the output of each node's shard."""
     for shard in run.get("shards", ()):
         print_line(f"--- {shard['id']}  {shard['node']}", err=True)
         print_output(options, shard["id"])
 
 
-def _print_failure(run: Mapping[str, Any]) -> None:
+def _print_failure(run: RunView) -> None:
     """Print the state and the reason of a run that has ended without success."""
     if run["finished_at"] is not None and run["state"] != "succeeded":
         print_line(f"run {run['id']}: {run['state']}{': ' if run['reason'] else ''}{run['reason']}", err=True)
 
 
-def _print_silent_success(run: Mapping[str, Any]) -> None:
+def _print_silent_success(run: RunView) -> None:
     """Report the success of a run that printed nothing. Otherwise people could not tell whether it ran at all."""
     if run["state"] == "succeeded" and not run["output_tail"] and not run.get("shards"):
         print_line(f"run {run['id']}: succeeded without output", err=True)
@@ -125,7 +129,8 @@ def follow_job(options: Options, runs_path: str) -> NoReturn:
         params = {"limit": RUNS, "index": index, "wait": f"{WAIT_S}s"}
         answer = options.connection().request("GET", runs_path, params=params, answer_s=WAIT_S)
         index = answer.headers["peercron-index"]
-        runs = list(reversed(answer.json["runs"]))
+        page: RunList = answer.json
+        runs = page["runs"][::-1]
         if seen and len(runs) == RUNS and seen.isdisjoint(run["id"] for run in runs):
             print_line("--- runs are missing here: see peercron run list --since 1h", err=True)
         for run in runs[-1:] if seen is None else [run for run in runs if run["id"] not in seen]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import click
 from click.core import ParameterSource
@@ -15,17 +15,23 @@ from peercron.cli.history.since_option import since_option
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import (
     Column,
-    Row,
     format_instant,
     print_message,
     print_pages,
     print_record,
+    printed_rows,
     short_duration,
     short_name,
 )
 from peercron.cli.pagination import pages
-from peercron.cli.route_paths import run_path
+from peercron.cli.route_paths import run_parameters, run_path
 from peercron.units import counted
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from peercron.api.runs import AttemptView, PayloadView, RunView, ShardView, StartedRun
+
 
 #: Default of -n for `run list`. There is no default limit when the command reads the history, e.g. with --since.
 RUNS_LISTED: Final = 50
@@ -76,11 +82,11 @@ def list_runs(job_name: str | None, state: str | None, since: str | None, count:
         is_given = click.get_current_context().get_parameter_source("count") is not ParameterSource.DEFAULT
         print_history(options, filters, count if is_given else None)
         return
-    rows = pages(options, "/v1/runs", "runs", filters, most=count)
+    rows: Iterator[list[RunView]] = pages(options, "/v1/runs", "runs", filters, most=count)
     print_pages(options, rows, run_columns(options), name="id")
 
 
-def run_columns(options: Options) -> tuple[Column, ...]:
+def run_columns(options: Options) -> tuple[Column[RunView], ...]:
     """Return the columns for lists of runs."""
     return (
         Column("RUN", lambda row: row["id"]),
@@ -97,32 +103,32 @@ def run_columns(options: Options) -> tuple[Column, ...]:
     )
 
 
-def _count_attempts(row: Row) -> int:
+def _count_attempts(row: RunView) -> int:
     """Return the number of attempts of a run, including those of its shards."""
     last = (shard["attempt"] for shard in row.get("shards", ()))
     return len(row["attempts"]) + sum(attempt["n"] for attempt in last if attempt is not None)
 
 
-def _took(row: Row) -> str:
+def _took(row: RunView) -> str:
     """Return the time from the start of the run's first attempt to the end of the run, or to now if it is active."""
     from peercron.clock import SystemClock
     from peercron.units import parse_instant_ms
 
-    tries = [*row["attempts"], *(shard["attempt"] or {} for shard in row.get("shards", ()))]
-    started = [attempt["started_at"] for attempt in tries if attempt.get("started_at")]
+    tries = [*row["attempts"], *(shard["attempt"] for shard in row.get("shards", ()))]
+    started = [attempt["started_at"] for attempt in tries if attempt and attempt["started_at"]]
     if not started:
         return "–"
     ended_ms = parse_instant_ms(row["finished_at"]) if row["finished_at"] else SystemClock().wall_ms()
     return short_duration(max(0, ended_ms - parse_instant_ms(min(started))))
 
 
-def _node(row: Row) -> str:
+def _node(row: RunView) -> str:
     if row.get("shards"):
         return ",".join(shard["node"] for shard in row["shards"])
-    return str(row["attempts"][-1]["node"]) if row["attempts"] else "–"
+    return row["attempts"][-1]["node"] if row["attempts"] else "–"
 
 
-def _exit_code(row: Row) -> str:
+def _exit_code(row: RunView) -> str:
     code = row["attempts"][-1]["exit_code"] if row["attempts"] else None
     return "–" if code is None else str(code)
 
@@ -133,7 +139,7 @@ def _exit_code(row: Row) -> str:
 def show(run_id: str) -> None:
     """Show one run with all its attempts."""
     options = options_of()
-    row = options.get(run_path(run_id))
+    row: RunView = options.get(run_path(run_id))
     lines = [
         ("run", row["id"]),
         ("job", row["job"]),
@@ -156,7 +162,7 @@ def show(run_id: str) -> None:
     print_record(options, row, lines, name="id")
 
 
-def _payload(payload: Row | None) -> str:
+def _payload(payload: PayloadView | None) -> str:
     if payload is None:
         return ""
     event = f"event {payload['event']}, " if payload.get("event") else ""
@@ -165,20 +171,20 @@ def _payload(payload: Row | None) -> str:
     return f"{event}{counted(payload['bytes'], 'byte')}{left_out}{gone}"
 
 
-def _shard(shard: Row) -> str:
+def _shard(shard: ShardView) -> str:
     """Describe a shard by its last attempt, or by its state if it has none. `run show SHARD` shows all attempts."""
     if shard["attempt"] is None:
         return f"{shard['state']} for {shard['node']}" + (f"  ({shard['reason']})" if shard["reason"] else "")
     return _attempt(shard["attempt"])
 
 
-def _attempt(attempt: Row) -> str:
+def _attempt(attempt: AttemptView) -> str:
     code = f", exit {attempt['exit_code']}" if attempt["exit_code"] is not None else ""
     times = " – ".join(filter(None, (attempt["started_at"], attempt["finished_at"])))
     text = f"{attempt['state']} on {attempt['node']}{code}, token {attempt['token']}  {times}"
     text += f"  ({attempt['reason']})" if attempt["reason"] else ""
-    if attempt.get("peak_bytes"):  # release 0.2.0 does not measure it
-        text += f"  CPU {short_duration(attempt['cpu_ms'] or 0)}, memory {bytes_text(attempt['peak_bytes'])}"
+    if peak_bytes := attempt.get("peak_bytes"):  # release 0.2.0 does not measure it
+        text += f"  CPU {short_duration(attempt['cpu_ms'] or 0)}, memory {bytes_text(peak_bytes)}"
     return f"{text}  why this node: {attempt['why']}" if attempt["why"] else text
 
 
@@ -209,10 +215,15 @@ def payload(run_id: str) -> None:
 @common()
 def cancel(run_ids: tuple[str, ...]) -> None:
     """Cancel runs. Running processes get SIGTERM, and SIGKILL after their grace period."""
+    from peercron.api import runs as api
+    from peercron.api.endpoint import NoFields
+
     options = options_of()
-    for run_id in run_ids:
-        row = options.post(run_path(run_id, ":cancel"))
-        print_message(options, f"run {run_id}: {'cancelling' if row['state'] == 'running' else row['state']}")
+    with printed_rows(options, name="id") as rows:
+        for run_id in run_ids:
+            row = options.call(api.CANCEL, NoFields(), run_parameters(run_id))
+            rows.append(row)
+            print_message(options, f"run {run_id}: {'cancelling' if row['state'] == 'running' else row['state']}")
 
 
 @run.command()
@@ -226,15 +237,19 @@ def retry(run_id: str, follow: bool, alone: bool) -> int:
     This creates a new run, with the same parameters if they are still known. The overlap policy of the job applies. The
     ledger keeps the outcome of the finished run. Jobs that depend on this job also run again for the same slot.
     """
+    from peercron.api import runs as api
+
     options = options_of()
-    row = options.post(run_path(run_id, ":retry"), {"alone": True} if alone else None)
+    row = options.call(api.RETRY, api.RunRetryBody(alone), run_parameters(run_id))
     return print_new_run(options, row, follow=follow)
 
 
-def print_new_run(options: Options, row: Row, *, follow: bool, wait_s: float | None = None) -> int:
+def print_new_run(options: Options, row: StartedRun, *, follow: bool, wait_s: float | None = None) -> int:
     """Print a run that was just created, or its output if `follow` is set. Returns the exit code of this program."""
     if not follow:
-        lines = [("run", row["id"]), ("state", row["state"]), ("reason", row.get("reason", ""))]
+        lines = [("run", row["id"])]
+        if "state" in row:
+            lines += [("state", row["state"]), ("reason", row["reason"])]
         print_record(options, row, lines, name="id")
         return OK
     from peercron.cli.run_output import follow_run

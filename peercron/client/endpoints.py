@@ -58,7 +58,8 @@ def arguments_of(given: JsonObject | Query) -> dict[str, Any]:
     >>> arguments_of(tokens.RevokeQuery(open=True)), arguments_of(tokens.RevokeQuery())
     ({'params': {'open': '1'}}, {})
     """
-    names, defaults = given.__struct_encode_fields__, given.__struct_defaults__
+    names = given.__struct_encode_fields__
+    defaults = [each.factory() if hasattr(each, "factory") else each for each in given.__struct_defaults__]
     values = zip(names, msgspec.structs.astuple(given), strict=True)
     unset = dict(zip(reversed(names), reversed(defaults), strict=False))
     fields = {name: value for name, value in values if name not in unset or value != unset[name]}

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Mapping
-from typing import Final, TypeVar
+from typing import Final, cast
 
+from peercron.api import flows as flows_api
+from peercron.api import jobs as jobs_api
+from peercron.api import runs as runs_api
+from peercron.api.endpoint import NoFields, NoQuery
 from peercron.client.connection import AsyncConnection
+from peercron.client.endpoints import arguments_of, call, path_of
 from peercron.client.json_types import FlowView, JobView, RunView
-from peercron.client.request_encoding import format_duration, resource_path, seconds
+from peercron.client.request_encoding import checked_name, format_duration, seconds
 from peercron.errors import Refused
 from peercron.text.json_conversion import definition_json, to_param
 from peercron.units import Duration
 
-T = TypeVar("T")
 #: How long one request waits for a run to change.
 POLL_S: Final = 20.0
 #: How many jobs `Jobs.list` requests at once.
@@ -44,48 +48,46 @@ class Jobs:
 
     async def list(self, *, namespace: str | None = None, owner: str | None = None) -> JobViews:
         """Return the jobs in order of creation: all, or those of a namespace or owner."""
-        filters = {"namespace": namespace, "owner": owner}
-        params = {key: value for key, value in filters.items() if value is not None}
+        query = jobs_api.JobsQuery(namespace=namespace, owner=owner, limit=PAGE)
         found: JobViews = []
-        place: dict[str, str] = {}
         while True:
-            answer = await self._connection.request("GET", "/v1/jobs", params=params | {"limit": str(PAGE)} | place)
-            page = answer.json
+            page = await call(self._connection, jobs_api.LIST, query, params=_with_limit(query))
             found += page["jobs"]
             if "next" in page:
-                place = {"after": page["next"]}
-            elif "after" not in place and len(page["jobs"]) == PAGE and len(found) < page["total"]:
-                place = {"offset": str(len(found))}  # release 0.2.0 returns no `next`
+                query.after, query.offset = page["next"], 0
+            elif query.after is None and len(page["jobs"]) == PAGE and len(found) < page["total"]:
+                query.offset = len(found)  # release 0.2.0 returns no `next`
             else:
                 return found
 
     async def get(self, name: str) -> JobView:
         """Return one job: its definition, its next slot and its last outcome."""
-        return await self._request(JobView, "GET", _job_path(name))
+        return await call(self._connection, jobs_api.GET, NoQuery(), _job(name))
 
     async def put(self, name: str, definition: Mapping[str, object] | None = None, /, **more: object) -> JobView:
         """Create or replace a job. Takes the keys of jobs.toml, as a mapping or as arguments.
 
         If the job already has this definition, nothing changes, and the job keeps its revision.
         """
-        return await self._request(JobView, "PUT", _job_path(name), definition_json({**(definition or {}), **more}))
+        return await call(
+            self._connection, jobs_api.PUT, NoQuery(), _job(name), body=definition_json({**(definition or {}), **more})
+        )
 
     async def delete(self, name: str) -> bool:
         """Delete a job and cancel its runs. Returns False if there is no such job."""
-        return await is_found(self._connection.request("DELETE", _job_path(name)))
+        return await is_found(call(self._connection, jobs_api.DELETE, NoQuery(), _job(name)))
 
     async def pause(self, name: str, *, duration: Duration | None = None, why: str = "") -> JobView:
         """Skip all slots of the job until it is resumed, or until `duration` is over. Active runs continue.
 
         `why`: a note that `peercron job show` prints.
         """
-        body = {"duration": None if duration is None else format_duration(duration), "why": why}
-        given = {key: value for key, value in body.items() if value}
-        return await self._request(JobView, "POST", _job_path(name, ":pause"), given)
+        body = jobs_api.PauseBody(None if duration is None else format_duration(duration), why or None)
+        return await call(self._connection, jobs_api.PAUSE, body, _job(name))
 
     async def resume(self, name: str) -> JobView:
         """Resume a paused job."""
-        return await self._request(JobView, "POST", _job_path(name, ":resume"), {})
+        return await call(self._connection, jobs_api.RESUME, NoFields(), _job(name))
 
     async def run(
         self, name: str, params: Mapping[str, object] | None = None, *, wait: Duration | None = None
@@ -94,53 +96,51 @@ class Jobs:
 
         With `wait`, return when the run has ended, or when this time has passed.
         """
-        body = {"params": {key: to_param(value) for key, value in params.items()}} if params else {}
-        run = await self._request(RunView, "POST", _job_path(name, ":run"), body)
+        body = jobs_api.RunBody({key: to_param(value) for key, value in (params or {}).items()})
+        run = cast("RunView", await call(self._connection, jobs_api.RUN, body, _job(name)))
         return run if wait is None else await self.wait(run["id"], wait)
 
     async def runs(self, name: str, *, limit: int = 100) -> RunViews:
         """Return the active runs and the recent ones that are still kept, newest first."""
-        answer = await self._connection.request("GET", f"{_job_path(name)}/runs", params={"limit": str(limit)})
-        found: RunViews = answer.json["runs"]
-        return found
+        query = jobs_api.RunsOfJobQuery(limit)
+        return (await call(self._connection, jobs_api.LIST_RUNS, query, _job(name), params=_with_limit(query)))["runs"]
 
     async def find_run(self, run_id: str) -> RunView:
         """Return one run."""
-        return await self._request(RunView, "GET", _run_path(run_id))
+        return await call(self._connection, runs_api.GET, NoQuery(), _run(run_id))
 
     async def cancel(self, run_id: str) -> RunView:
         """Cancel a run. A running process gets SIGTERM, and SIGKILL after its grace period."""
-        return await self._request(RunView, "POST", _run_path(run_id, ":cancel"), {})
+        return await call(self._connection, runs_api.CANCEL, NoFields(), _run(run_id))
 
     async def retry(self, run_id: str, *, alone: bool = False) -> RunView:
         """Run the slot of a finished run again. Returns the new run.
 
         In a flow, all downstream steps run again too, unless `alone` is set.
         """
-        return await self._request(RunView, "POST", _run_path(run_id, ":retry"), {"alone": True} if alone else {})
+        return await call(self._connection, runs_api.RETRY, runs_api.RunRetryBody(alone), _run(run_id))
 
     async def flows(self, name: str, *, limit: int = 100) -> FlowViews:
         """Return the flows in which the job takes part, newest first. They look like those of `GET /v1/flows`."""
-        params = {"job": name, "limit": str(limit)}
-        found: FlowViews = (await self._connection.request("GET", "/v1/flows", params=params)).json["flows"]
-        return found
+        query = flows_api.FlowsQuery(job=name, limit=limit)
+        return (await call(self._connection, flows_api.LIST, query, params=_with_limit(query)))["flows"]
 
     async def find_flow(self, flow_id: str) -> FlowView:
         """Return one flow with its steps."""
-        return await self._request(FlowView, "GET", resource_path("flows", flow_id))
+        return await call(self._connection, flows_api.GET, NoQuery(), _flow(flow_id))
 
     async def retry_flow(self, flow_id: str, *, start: str = "") -> FlowView:
         """Run the unsuccessful steps of a flow and all their downstream steps again. Returns the flow.
 
         `start`: run this step and all its downstream steps instead, whatever their outcome was.
         """
-        return await self._request(
-            FlowView, "POST", resource_path("flows", flow_id, ":retry"), {"from": start} if start else {}
+        return cast(
+            "FlowView", await call(self._connection, flows_api.RETRY, flows_api.FlowRetryBody(start), _flow(flow_id))
         )
 
     async def cancel_flow(self, flow_id: str) -> FlowView:
         """Cancel the active runs of a flow. Its remaining steps do not start."""
-        return await self._request(FlowView, "POST", resource_path("flows", flow_id, ":cancel"), {})
+        return cast("FlowView", await call(self._connection, flows_api.CANCEL, NoFields(), _flow(flow_id)))
 
     async def wait(self, run_id: str, wait: Duration) -> RunView:
         """Wait until the run has ended, but no longer than `wait`. Returns the run in its current state."""
@@ -149,16 +149,13 @@ class Jobs:
         while True:
             left_s = max(0.0, min(POLL_S, until_s - loop.time()))
             params = {"wait": f"{round(left_s * 1_000)}ms"} | ({"index": str(index)} if index >= 0 else {})
-            answer = await self._connection.request("GET", _run_path(run_id), params=params, answer_s=left_s)
+            answer = await self._connection.request(
+                "GET", path_of(runs_api.GET, _run(run_id)), params=params, answer_s=left_s
+            )
             run: RunView = answer.json
             if run["finished_at"] is not None or loop.time() >= until_s:
                 return run
             index = int(answer.headers["peercron-index"])
-
-    async def _request(self, kind: type[T], method: str, path: str, body: object = None) -> T:
-        """Send a request and return its answer. `kind`: type of the answer, for type checkers only."""
-        answer: T = (await self._connection.request(method, path, body)).json
-        return answer
 
 
 async def is_found(request: Awaitable[object]) -> bool:
@@ -172,9 +169,18 @@ async def is_found(request: Awaitable[object]) -> bool:
     return True
 
 
-def _job_path(name: str, action: str = "") -> str:
-    return resource_path("jobs", name, action)
+def _with_limit(query: jobs_api.JobsQuery | jobs_api.RunsOfJobQuery | flows_api.FlowsQuery) -> dict[str, str]:
+    """Return the parameters of a query, always with its limit: a node of another release may have another default."""
+    return {**arguments_of(query).get("params", {}), "limit": str(query.limit)}
 
 
-def _run_path(run_id: str, action: str = "") -> str:
-    return resource_path("runs", run_id, action)
+def _job(name: str) -> dict[str, str]:
+    return {"name": checked_name("job", name)}
+
+
+def _run(run_id: str) -> dict[str, str]:
+    return {"id": checked_name("run", run_id)}
+
+
+def _flow(flow_id: str) -> dict[str, str]:
+    return {"id": checked_name("flow", flow_id)}

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import Any
 
 from peercron.alerts.mail import invalid_address
+from peercron.api.jobs_toml import Preview
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Definition, Job
@@ -30,13 +30,14 @@ YEAR_S = 366 * 86_400
 SLOTS_SEARCHED = 30
 
 
-def preview(state: ClusterState, definition: Definition, now_ms: int, uid: str, *, new: bool) -> dict[str, Any]:
+def preview(state: ClusterState, definition: Definition, now_ms: int, uid: str, *, new: bool) -> Preview:
     """Return the schedule of a new or changed job, and `notes` about probable mistakes."""
     found = list(notes(state, definition, now_ms, new=new))
-    return schedule_view(state, definition, now_ms, uid) | ({"notes": found} if found else {})
+    view = schedule_view(state, definition, now_ms, uid)
+    return view | {"notes": found} if found else view
 
 
-def schedule_view(state: ClusterState, definition: Definition, now_ms: int, uid: str = "") -> dict[str, Any]:
+def schedule_view(state: ClusterState, definition: Definition, now_ms: int, uid: str = "") -> Preview:
     """Return a dict with a description of the schedule (`in_words`) and the times of the next runs (`next`).
 
     Times of a cron schedule are in its time zone, all others in UTC. The result is empty if the job has no schedule.
@@ -47,7 +48,7 @@ def schedule_view(state: ClusterState, definition: Definition, now_ms: int, uid:
     trigger = definition.trigger
     if not isinstance(trigger, TIMED):
         return {}
-    in_words = {"in_words": trigger_in_words(trigger, uid)}
+    in_words: Preview = {"in_words": trigger_in_words(trigger, uid)}
     if isinstance(trigger, CronTrigger) and not uid and picks_by_uid(trigger.expression):
         return in_words
     zone = (zone_named(trigger.timezone) if isinstance(trigger, CronTrigger) else None) or UTC

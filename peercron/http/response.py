@@ -7,7 +7,7 @@ import hashlib
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator
 from inspect import isawaitable
-from typing import Any
+from typing import Any, TypeVar, cast
 
 import msgspec
 from aiohttp import web
@@ -16,7 +16,10 @@ from peercron.http.auth import authorize_again
 from peercron.http.disconnects import is_disconnected
 from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.request_parameters import fresh_state, query_duration_ms, query_integer
+from peercron.node.cooperative_iteration import list_cooperatively
 from peercron.node.port import NodePort
+
+Row = TypeVar("Row")
 
 WAIT_MS = 30_000
 WAIT_MS_MAX = 600_000
@@ -98,6 +101,11 @@ def cacheable_response(request: web.Request, body: bytes, etag: str, content_typ
 def encoded(rows: Iterable[Any]) -> Iterator[msgspec.Raw]:
     """Encode each row on its own, so that encoding the whole response does not block the event loop for long."""
     return (msgspec.Raw(msgspec.json.encode(row)) for row in rows)
+
+
+async def encoded_list(rows: Iterable[Row]) -> list[Row]:
+    """Return `encoded` rows for a response, and let other tasks run in between. The rows cannot be read any more."""
+    return cast("list[Row]", await list_cooperatively(encoded(rows)))
 
 
 async def blocking_response(

@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from peercron.api.cluster import Status
+from peercron.api.slice_mode import Slices
 from peercron.config.settings import Settings
 from peercron.core.apply.idempotency import LEVEL as ONCE_LEVEL
 from peercron.core.cluster_state import ClusterState, Resource
@@ -188,7 +189,7 @@ class NodeApi:
             due_ms=node.planner.due_ms,
         )
 
-    def slices(self) -> dict[str, Any]:
+    def slices(self) -> Slices:
         slices = self._node.slices
         return {"node": slices.name, "doubt": slices.clock_problem or None, "jobs": slices.view()}
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Protocol
 
 from peercron.api.cluster import Status
+from peercron.api.slice_mode import Slices
 from peercron.config.settings import Settings
 from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done
@@ -140,7 +141,7 @@ class NodePort(Protocol):
         """Return the current Raft measurements, such as log indexes and clock offsets. Works without a leader."""
         ...
 
-    def slices(self) -> dict[str, Any]:
+    def slices(self) -> Slices:
         """Return what this node knows about its own slots in mode slice. Works without a leader."""
         ...
 

@@ -430,3 +430,14 @@ def test_the_input_after_a_percent_sign_reaches_the_command() -> None:
     (job,) = jobs("@daily cat; echo end%it's%two lines\n")
     done = subprocess.run(["/bin/sh", "-c", str(job["shell"])], capture_output=True, text=True, check=True)
     assert done.stdout == "it's\ntwo lines\nend\n"
+
+
+def test_an_import_is_printed_as_json(shell: Shell, tmp_path: Path) -> None:
+    file = tmp_path / "crontab"
+    file.write_text("0 2 * * * /bin/true\n")
+    command = ("crontab", "import", *flags(file))
+    assert [job["schedule"] for job in shell.json(*command)["jobs"]] == ["0 2 * * *"]
+    for flag, action in (("--dry-run", "create"), ("--apply", "create"), ("--apply", "unchanged")):
+        assert [change["action"] for change in shell.json(*command, flag)] == [action]
+    file.write_text("")
+    assert shell.json(*command, "--apply") == []

@@ -54,3 +54,9 @@ def test_the_list_counts_the_attempts_of_all_shards() -> None:
     shards = [{"attempt": {"n": 2}}, {"attempt": {"n": 1}}, {"attempt": None}]
     assert column.text({"attempts": [], "shards": shards}) == "3"
     assert column.text({"attempts": [{"n": 1}, {"n": 2}]}) == "2"
+
+
+def test_cancelled_runs_are_printed_as_json(shell: Shell) -> None:
+    shell.ok("job", "add", "a", "--shell", "true")
+    run_id = shell.json("job", "run", "a")["id"]
+    assert [(run["id"], run["cancel_requested"]) for run in shell.json("run", "cancel", run_id)] == [(run_id, True)]

@@ -12,12 +12,12 @@ import pytest
 from openapi_spec_validator import validate
 
 from peercron import __version__
+from peercron.api.jobs import VIEW_FIELDS
 from peercron.http import body_fields
 from peercron.http.app import ROUTES
 from peercron.http.openapi.document import key_of
 from peercron.http.openapi.operation import JSON
 from peercron.http.openapi.tags import TAG_OF
-from peercron.http.routes.jobs import VIEW_FIELDS
 from peercron.jobspec import schema as tables
 from tests.http.conftest import Site
 from tests.http.openapi_check import DOCUMENT, check_example

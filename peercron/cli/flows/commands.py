@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import chain
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 import click
 
@@ -15,7 +15,6 @@ from peercron.cli.history.since_option import since_option
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import (
     Column,
-    Row,
     print_message,
     print_record,
     print_rows,
@@ -23,9 +22,11 @@ from peercron.cli.output import (
     short_name,
 )
 from peercron.cli.pagination import pages
-from peercron.cli.route_paths import flow_path
 from peercron.errors import Refused
 from peercron.units import counted
+
+if TYPE_CHECKING:
+    from peercron.api.flows import FlowView, RetriedSteps, StepView
 
 
 def _not_empty(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
@@ -67,7 +68,7 @@ def list_flows(job_name: str | None, state: str | None, since: str | None, count
     options = options_of()
     given = {"job": job_name, "state": state, "since": since}
     filters = {key: value for key, value in given.items() if value}
-    columns = (
+    columns: tuple[Column[FlowView], ...] = (
         Column("FLOW", lambda row: short_name(row["job"])),
         Column("SLOT", _slot_and_zone),
         Column("STATE", lambda row: row["state"]),
@@ -76,7 +77,7 @@ def list_flows(job_name: str | None, state: str | None, since: str | None, count
         Column("WHERE IT STANDS", lambda row: row["reason"] or "–"),
         Column("ID", lambda row: row["id"], wide=True),
     )
-    rows = list(chain.from_iterable(pages(options, "/v1/flows", "flows", filters, most=count)))
+    rows: list[FlowView] = list(chain.from_iterable(pages(options, "/v1/flows", "flows", filters, most=count)))
     print_rows(options, rows, columns, name="id")
     repairs = [f"peercron flow retry {_selection(row, rows)}" for row in rows if row["retry"]]
     for command in repairs[:REPAIRS_NAMED]:
@@ -85,19 +86,19 @@ def list_flows(job_name: str | None, state: str | None, since: str | None, count
         print_message(options, f"{counted(len(repairs) - REPAIRS_NAMED, 'more flow')} can be retried")
 
 
-def _selection(row: Row, rows: Sequence[Row]) -> str:
+def _selection(row: FlowView, rows: Sequence[FlowView]) -> str:
     """Return the arguments that select a flow: its job and slot, or its id if these are not unique."""
     alike = [each for each in rows if (each["job"], slot_text(each)) == (row["job"], slot_text(row))]
     return row["id"] if len(alike) > 1 else f"{short_name(row['job'])} --slot '{slot_text(row)}'"
 
 
-def _counts(row: Row) -> str:
+def _counts(row: FlowView) -> str:
     """Return how many steps are in each state."""
     states = [step["state"] for step in row["steps"]]
     return ", ".join(f"{states.count(state)} {state.replace('_', ' ')}" for state in dict.fromkeys(states))
 
 
-def _took(row: Row) -> str:
+def _took(row: FlowView | StepView) -> str:
     """Return how long a flow or a step took, or has taken so far."""
     if row["duration_ms"] is not None:
         return short_duration(row["duration_ms"])
@@ -120,11 +121,11 @@ def show(name: str, slot: str | None) -> None:
     if not options.for_people:
         print_record(options, row, (), name="id")
         return
-    over = f", longer than `flow.within` ({short_duration(row['within_ms'])})" if _is_late(row) else ""
+    over = f", longer than `flow.within` ({short_duration(row['within_ms'] or 0)})" if _is_late(row) else ""
     params = "".join(f", {key}={value}" for key, value in row["params"].items())
     took = f", {_took(row)}" if row["started_at"] is not None else ""
     print_message(options, f"flow {_title(row)}{params}: {row['state']}{took}{over}")
-    columns = (
+    columns: tuple[Column[StepView], ...] = (
         Column("STEP", lambda step: short_name(step["job"])),
         Column("STATE", lambda step: step["state"].replace("_", " ")),
         Column("STARTED", lambda step: _time_of_day(step["started_at"], row["timezone"])),
@@ -141,11 +142,11 @@ def show(name: str, slot: str | None) -> None:
         print_message(options, f"When the cause is fixed: {command}     (runs {again}{'; keeps ' * bool(kept)}{kept})")
 
 
-def _title(row: Row) -> str:
+def _title(row: FlowView) -> str:
     return f"{short_name(row['job'])} of {_slot_and_zone(row)}"
 
 
-def _slot_and_zone(row: Row) -> str:
+def _slot_and_zone(row: FlowView) -> str:
     """Return the local time of a flow's slot, with the time zone of the schedule if it is not UTC.
 
     >>> _slot_and_zone({"scheduled_for": "2026-12-18T01:00:00.000Z", "timezone": "Europe/Berlin"})
@@ -155,7 +156,7 @@ def _slot_and_zone(row: Row) -> str:
     return slot_text(row) + f" {zone}" * (zone not in ("", "UTC"))
 
 
-def _is_late(row: Row) -> bool:
+def _is_late(row: FlowView) -> bool:
     return bool(row["within_ms"] and row["duration_ms"] and row["duration_ms"] > row["within_ms"])
 
 
@@ -163,12 +164,12 @@ def _time_of_day(instant: str | None, timezone: str) -> str:
     return "–" if instant is None else f"{local(instant, timezone):%H:%M:%S}"
 
 
-def _nodes(step: Row) -> str:
+def _nodes(step: StepView) -> str:
     tries = f" ({step['attempts']} tries)" if step["attempts"] > 1 else ""
     return ", ".join(step["nodes"]) + tries if step["nodes"] else "–"
 
 
-def _result(step: Row) -> str:
+def _result(step: StepView) -> str:
     """Return the reason for a step's state. If the step has no reason, return its result, which later steps receive."""
     return step["reason"] or ", ".join(f"{key}={_short(value)}" for key, value in (step["result"] or {}).items()) or "–"
 
@@ -194,23 +195,25 @@ def retry(name: str, slot: str | None, start: str | None, dry_run: bool) -> None
 
     The runs have the same slot and parameters as before. All other steps keep their results.
     """
+    from peercron.api import flows as api
+
     options = options_of()
     row = find_flow(options, name, slot)
-    path, body = flow_path(row["id"], ":retry"), {"from": _step_named(row, start)} if start else {}
+    path, step = {"id": row["id"]}, _step_named(row, start) if start else ""
     try:
-        steps = options.post(path, body | {"dry_run": True})
+        steps = cast("RetriedSteps", options.call(api.RETRY, api.FlowRetryBody(step, dry_run=True), path))
     except Refused as error:
         raise _with_advice(options, error, name, row) if not start else error from None
-    answer = steps if dry_run else options.post(path, body)
+    answer = steps if dry_run else options.call(api.RETRY, api.FlowRetryBody(step), path)
     if not options.for_people:
         print_record(options, answer, (), name="flow" if dry_run else "id")
         return
-    again, kept = (", ".join(map(short_name, steps[key])) for key in ("again", "kept"))
+    again, kept = (", ".join(map(short_name, keys)) for keys in (steps["again"], steps["kept"]))
     would = "would run" if dry_run else "runs"
     print_message(options, f"flow {_title(row)}: {would} {again}{'; keeps ' * bool(kept)}{kept}")
 
 
-def _step_named(row: Row, name: str) -> str:
+def _step_named(row: FlowView, name: str) -> str:
     """Add the namespace to the name of a step, if the user has left it out.
 
     If `name` matches no step or several steps of the flow, it is returned unchanged.
@@ -220,12 +223,12 @@ def _step_named(row: Row, name: str) -> str:
     return alike[0] if name not in names and len(alike) == 1 else name
 
 
-def _with_advice(options: Options, error: Refused, name: str, tried: Row) -> Refused:
+def _with_advice(options: Options, error: Refused, name: str, tried: FlowView) -> Refused:
     """Return the error for a refused retry. If the flow is unfinished or has succeeded, add advice where possible."""
     is_live = tried["finished_at"] is None
     if error.code != "conflict" or not (is_live or tried["state"] == "succeeded"):
         return error
-    earlier = next(pages(options, "/v1/flows", "flows", {"job": name, "state": UNSUCCESSFUL}, most=1))
+    earlier: list[FlowView] = next(pages(options, "/v1/flows", "flows", {"job": name, "state": UNSUCCESSFUL}, most=1))
     if earlier:
         command = f"peercron flow retry {name} --slot '{slot_text(earlier[0])}'"
         advice = f"to retry another flow ({earlier[0]['state']}): {command}"
@@ -243,9 +246,12 @@ def _with_advice(options: Options, error: Refused, name: str, tried: Row) -> Ref
 @common()
 def cancel(name: str, slot: str | None) -> None:
     """Cancel a flow: its live runs, and all further steps."""
+    from peercron.api import flows as api
+    from peercron.api.endpoint import NoFields
+
     options = options_of()
-    found = find_live_flow(options, name, slot)
-    row = found | options.post(flow_path(found["id"], ":cancel"))
+    row = find_live_flow(options, name, slot)
+    row |= cast("FlowView", options.call(api.CANCEL, NoFields(), {"id": row["id"]}))  # a FlowId changes nothing
     if options.for_people:
         print_message(options, f"flow {_title(row)}: {'cancelling' if row['finished_at'] is None else 'cancelled'}")
     else:

@@ -6,14 +6,20 @@ import re
 from collections.abc import Iterator
 from datetime import datetime
 from itertools import chain, islice
+from typing import TYPE_CHECKING
 
 from peercron.cli.errors import Conflict
 from peercron.cli.options import Options
-from peercron.cli.output import Row, short_name
+from peercron.cli.output import short_name
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import flow_path, job_path
 from peercron.core.schedule.zones import zone_named
 from peercron.errors import Refused
+
+if TYPE_CHECKING:
+    from peercron.api.flows import FlowView
+    from peercron.api.jobs import JobView
+
 
 #: The id of a flow is the id of its first run. It looks like 1f/1766019600000, or 1f/m512 if no slot started the run.
 _ID = re.compile(r"[0-9a-f]{1,16}(-[0-9]{1,6})?/([me][0-9]+|[0-9]{9,})(-[0-9]+)?")
@@ -21,26 +27,27 @@ _ID = re.compile(r"[0-9a-f]{1,16}(-[0-9]{1,6})?/([me][0-9]+|[0-9]{9,})(-[0-9]+)?
 SLOTS_NAMED = 5
 
 
-def find_flow(options: Options, name: str, slot: str | None, *, state: str = "") -> Row:
+def find_flow(options: Options, name: str, slot: str | None, *, state: str = "") -> FlowView:
     """Return a job's flow for `slot`, or its newest flow if `slot` is None. Raises Refused if there is no such flow.
 
     `name` is the name of a job, or the id of a flow. `state` limits the search to flows in these comma-separated
     states. It is ignored if `name` is an id.
     """
     if _ID.fullmatch(name) and slot is None:
-        row: Row = options.get(flow_path(name))
+        row: FlowView = options.get(flow_path(name))
         return row
     found = next((row for row in _flows_of(options, name, state) if slot is None or is_slot(row, slot)), None)
     if found is not None:
         return found
-    key = options.get(job_path(name))["key"]  # raises Refused if there is no such job
+    job: JobView = options.get(job_path(name))  # raises Refused if there is no such job
+    key = job["key"]
     which = f"slot {slot}" if slot else f"state {state.replace(',', ' or ')}" if state else ""
     if not which:
         raise Refused("not_found", f"job {short_name(key)} has no flow: no job runs after it, or it has not run yet")
     raise Refused("not_found", f"job {short_name(key)} has no flow with {which}; see `peercron flow list --job {name}`")
 
 
-def find_live_flow(options: Options, name: str, slot: str | None) -> Row:
+def find_live_flow(options: Options, name: str, slot: str | None) -> FlowView:
     """Return a job's live (queued or running) flow. If `name` is the id of a flow, return that flow in any state.
 
     Without a slot, raises Conflict if the job has several live flows, because the user may not mean the newest.
@@ -55,12 +62,12 @@ def find_live_flow(options: Options, name: str, slot: str | None) -> Row:
     return found
 
 
-def _flows_of(options: Options, name: str, state: str = "") -> Iterator[Row]:
+def _flows_of(options: Options, name: str, state: str = "") -> Iterator[FlowView]:
     filters = {"job": name} | ({"state": state} if state else {})
     return chain.from_iterable(pages(options, "/v1/flows", "flows", filters))
 
 
-def slot_text(row: Row) -> str:
+def slot_text(row: FlowView) -> str:
     """Return the slot of a flow in the time zone of its schedule. Seconds are left out if they are zero.
 
     >>> slot_text({"scheduled_for": "2026-12-18T01:00:00.000Z", "timezone": "Europe/Berlin"})
@@ -70,7 +77,7 @@ def slot_text(row: Row) -> str:
     return text.removesuffix(":00")
 
 
-def is_slot(row: Row, slot: str) -> bool:
+def is_slot(row: FlowView, slot: str) -> bool:
     """Return whether a flow has this slot. `slot` is a time with a UTC offset, or a prefix of the local slot time.
 
     A local time may end with the time zone of the schedule, as in the output of `flow list`.
@@ -98,7 +105,7 @@ def is_slot(row: Row, slot: str) -> bool:
     return re.match(rf"{re.escape(prefix)}(?!\d)", at.strftime("%Y-%m-%d %H:%M:%S")) is not None
 
 
-def _local_slot(row: Row) -> datetime:
+def _local_slot(row: FlowView) -> datetime:
     return local(row["scheduled_for"], row["timezone"])
 
 

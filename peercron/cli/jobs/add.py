@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from peercron.cli.completion import named
 from peercron.cli.errors import Conflict
 from peercron.cli.options import Options, common, name_and_value, options_of
-from peercron.cli.output import Row, format_instant, print_message, print_record
+from peercron.cli.output import format_instant, print_message, print_record
 from peercron.cli.route_paths import job_path
 from peercron.errors import Refused
+
+if TYPE_CHECKING:
+    from peercron.api.jobs import JobView, Slot, Slots
+
 
 #: To find the next run of a new job, `job add` looks at no more than this many upcoming slots.
 SLOTS_SEARCHED = 20
@@ -147,13 +151,13 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
         if error.code != "conflict" or replace:
             raise
         raise Conflict(f'the job "{name}" exists already', error.index, "--replace replaces it") from None
-    row = answer.json
+    row: JobView = answer.json
     if not options.for_people:
         print_record(options, row, ())
         return
     version = f"revision {row['revision']}, index {answer.headers['peercron-index']}"
     print_message(options, f'job "{row["name"]}" saved ({version})')
-    slots = options.get(job_path(row["key"], "/next"), n=SLOTS_SEARCHED)["next"]
+    slots: Slots = options.get(job_path(row["key"], "/next"), n=SLOTS_SEARCHED)
     if "in_words" in row:
         print_message(options, f"runs {row['in_words']}")
     for note in row.get("notes", ()):
@@ -167,11 +171,11 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     if row.get("paused"):
         next_run = f"the job is paused; start its schedule:  peercron job resume {name}   "
     else:
-        next_run = _next_run(slots, options)
+        next_run = _next_run(slots["next"], options)
     print_message(options, f"{next_run}{try_it if by_hand else turns}")
 
 
-def _next_run(slots: Sequence[Row], options: Options) -> str:
+def _next_run(slots: Sequence[Slot], options: Options) -> str:
     """Return when the job runs next, or why none of its next slots will run. Returns "" if it has no slots."""
     first = next((slot["scheduled_for"] for slot in slots if "left_out" not in slot), None)
     if first is not None:

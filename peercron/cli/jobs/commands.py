@@ -8,7 +8,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Mapping
 from itertools import chain
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -28,26 +28,37 @@ from peercron.cli.output import (
     print_pages,
     print_record,
     print_rows,
+    printed_rows,
     short_name,
 )
 from peercron.cli.pagination import pages
-from peercron.cli.route_paths import job_path
+from peercron.cli.route_paths import job_parameters, job_path
 from peercron.cli.runs import print_new_run, run_columns
 from peercron.errors import Refused
 from peercron.units import counted
 
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from peercron.api.endpoint import Endpoint, In
+    from peercron.api.health_checks import HealthList
+    from peercron.api.jobs import JobView, Slot, Slots
+    from peercron.api.runs import RunList
+    from peercron.api.slice_mode import SliceEntry, Slices
+
+
 #: Maps each value of `job list --state` to a function that returns whether a job is in that state.
-STATES: Final[Mapping[str, Callable[[Row], object]]] = {
+STATES: Final[Mapping[str, Callable[[JobView], object]]] = {
     "active": lambda row: not row["paused"],
     "paused": lambda row: row["paused"],
     "running": lambda row: row["running"],
     "failing": lambda row: row["last"] and row["last"]["outcome"] in ("failed", "timed_out", "lost", "missed"),
 }
 #: Maps each value of `job list --sort` to its sort key. A missing time is replaced by "~", which sorts after all times.
-ORDERS: Final[Mapping[str, Callable[[Row], Any]]] = {
+ORDERS: Final[Mapping[str, Callable[[JobView], str]]] = {
     "name": lambda row: row["key"],
     "next": lambda row: row["next"] or "~",
-    "last": lambda row: (row["last"] or {"decided_at": "~"})["decided_at"],
+    "last": lambda row: row["last"]["decided_at"] if row["last"] else "~",
 }
 
 
@@ -74,7 +85,7 @@ for command in (add, edit, apply, plan, export, explain, simulate, history):
 def list_jobs(state: str | None, sort: str | None, **filters: str | None) -> None:
     """List all jobs with their next slot and last outcome."""
     options = options_of()
-    columns = (
+    columns: tuple[Column[JobView], ...] = (
         Column("NAME", lambda row: str(row["name"] if row["namespace"] == "default" else row["key"])),
         Column("KIND", _kind),
         Column("SCHEDULE", trigger_text),
@@ -88,7 +99,9 @@ def list_jobs(state: str | None, sort: str | None, **filters: str | None) -> Non
         Column("OWNER", lambda row: row.get("owner") or "–", wide=True),
         Column("REVISION", lambda row: str(row["revision"]), wide=True),
     )
-    found = pages(options, "/v1/jobs", "jobs", {key: value for key, value in filters.items() if value})
+    found: Iterator[list[JobView]] = pages(
+        options, "/v1/jobs", "jobs", {key: value for key, value in filters.items() if value}
+    )
     if state is not None:
         found = ([row for row in page if STATES[state](row)] for page in found)
     if sort is not None:
@@ -96,15 +109,15 @@ def list_jobs(state: str | None, sort: str | None, **filters: str | None) -> Non
     print_pages(options, found, columns)
 
 
-def all_jobs(options: Options) -> list[Row]:
+def all_jobs(options: Options) -> list[JobView]:
     return list(chain.from_iterable(pages(options, "/v1/jobs", "jobs")))
 
 
-def _kind(row: Row) -> str:
+def _kind(row: JobView) -> str:
     return next((kind for kind in ("command", "shell", "http", "tcp", "class") if kind in row), "–")
 
 
-def trigger_text(row: Row) -> str:
+def trigger_text(row: JobView) -> str:
     """Describe a job's trigger, given the job's JSON. A dash means that only `job run` starts the job.
 
     >>> trigger_text({"after": ["ingest", "clean"]})
@@ -116,16 +129,16 @@ def trigger_text(row: Row) -> str:
         return f"after {', '.join(row['after'])}"
     if "on" in row:
         return f"on {next(iter(row['on']))}"
-    triggers = (f"{key} {row[key]}" for key in ("every", "at", "when", "queue") if key in row)
+    triggers = (f"{key} {row.get(key)}" for key in ("every", "at", "when", "queue") if key in row)
     return next(triggers, "webhook" if row.get("webhook") else "–")
 
 
-def zone_of(row: Row) -> str:
+def zone_of(row: JobView) -> str:
     """Return the time zone of a job's schedule, from its JSON."""
     return str(row.get("timezone", "UTC"))
 
 
-def _last(row: Row, options: Options) -> str:
+def _last(row: JobView, options: Options) -> str:
     last = row.get("last")
     return f"{last['outcome']} {format_instant(last['decided_at'], options, zone_of(row))}" if last else "–"
 
@@ -136,11 +149,12 @@ def _last(row: Row, options: Options) -> str:
 def show(name: str) -> None:
     """Show the definition and the state of one job."""
     options = options_of()
-    row = options.get(job_path(name))
+    row: JobView = options.get(job_path(name))
     hidden = ("last", "next", "name", "namespace", "key")
     lines = [("job", row["key"]), *((key, _value_text(value)) for key, value in row.items() if key not in hidden)]
     if options.for_people and row.get("checks"):
-        health = summary_by_node(options.get("/v1/health", job=row["key"])["health"], of_one_job=True)
+        checks: HealthList = options.get("/v1/health", job=row["key"])
+        health = summary_by_node(checks["health"], of_one_job=True)
         lines += [(f"health of {node}", summary) for node, summary in health.items()]
     lines += [("next", format_instant(row["next"], options, zone_of(row))), ("last", _last(row, options))]
     print_record(options, row, lines)
@@ -167,9 +181,9 @@ def next_slots(name: str | None, count: int) -> None:
     if name is None:
         _crowded_minutes(options, count)
         return
-    answer = options.get(job_path(name, "/next"), n=count)
+    answer: Slots = options.get(job_path(name, "/next"), n=count)
     slots = answer["next"]
-    columns = [
+    columns: list[Column[Slot]] = [
         Column("LOCAL", lambda row: f"{row['local']}  {answer['timezone']}"),
         Column("WHEN", lambda row: format_instant(row["scheduled_for"], options)),
     ]
@@ -204,7 +218,8 @@ def _has_more(minute: Row) -> bool:
 def runs(name: str, count: int) -> None:
     """List the runs of one job, newest first."""
     options = options_of()
-    print_rows(options, options.get(job_path(name, "/runs"), limit=count)["runs"], run_columns(options), name="id")
+    page: RunList = options.get(job_path(name, "/runs"), limit=count)
+    print_rows(options, page["runs"], run_columns(options), name="id")
 
 
 @job.command()
@@ -218,8 +233,8 @@ def logs(name: str, follow: bool) -> None:
     options = options_of()
     if follow:
         follow_job(options, job_path(name, "/runs"))
-    newest = options.get(job_path(name, "/runs"), limit=1)["runs"]
-    if newest:
+    page: RunList = options.get(job_path(name, "/runs"), limit=1)
+    if newest := page["runs"]:
         print_output(options, newest[0]["id"])
     else:
         click.echo(f'job "{name}" has not run yet', err=True)
@@ -237,9 +252,11 @@ def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]
     The run gets each --param as PEERCRON_PARAM_<NAME> in its environment. Do not pass secrets: everyone with read
     access can see the parameters.
     """
+    from peercron.api import jobs as api
+
     options = options_of()
     given = dict(name_and_value(text, "--param") for text in params)
-    row = options.post(job_path(name, ":run"), {"params": given} if given else None)
+    row = options.call(api.RUN, api.RunBody({**given}), job_parameters(name))
     return print_new_run(options, row, follow=follow, wait_s=wait)
 
 
@@ -271,10 +288,11 @@ def backfill(name: str, from_: str, to: str, dry_run: bool, force: bool, at_once
 
     --from and --to select the slots, at most 100. Jobs that depend on this job also run for each slot.
     """
+    from peercron.api import jobs as api
+
     options = options_of()
-    body: dict[str, Any] = {"from": from_, "to": to, "dry_run": dry_run, "force": force}
-    body |= {"at_once": at_once} if at_once > 1 else {}
-    row = options.post(job_path(name, ":backfill"), body)
+    body = api.BackfillBody(from_=from_, to=to, dry_run=dry_run, force=force, at_once=at_once)
+    row = options.call(api.BACKFILL, body, job_parameters(name))
     if not options.for_people:
         print_record(options, row, (), name="job")
         return
@@ -292,8 +310,9 @@ def backfill(name: str, from_: str, to: str, dry_run: bool, force: bool, at_once
 @common()
 def pause(names: tuple[str, ...], for_: float | None, why: str | None) -> None:
     """Pause jobs. Their slots are skipped until the pause ends, and the ledger says why. Active runs continue."""
-    given = {"duration": for_, "why": why}
-    _change_each(names, "pause", "paused", {key: value for key, value in given.items() if value is not None})
+    from peercron.api import jobs as api
+
+    _change_each(names, api.PAUSE, api.PauseBody(for_, why), "paused")
 
 
 @job.command()
@@ -301,14 +320,18 @@ def pause(names: tuple[str, ...], for_: float | None, why: str | None) -> None:
 @common()
 def resume(names: tuple[str, ...]) -> None:
     """Resume paused jobs. Each continues at its next slot. Slots that came due during the pause do not run."""
-    _change_each(names, "resume", "resumed")
+    from peercron.api import jobs as api
+    from peercron.api.endpoint import NoFields
+
+    _change_each(names, api.RESUME, NoFields(), "resumed")
 
 
-def _change_each(names: tuple[str, ...], action: str, result: str, body: Row | None = None) -> None:
+def _change_each(names: tuple[str, ...], endpoint: Endpoint[In, JobView], body: In, result: str) -> None:
     options = options_of()
-    for name in names:
-        options.post(job_path(name, f":{action}"), body)
-        print_message(options, f'job "{name}" {result}')
+    with printed_rows(options) as rows:
+        for name in names:
+            rows.append(options.call(endpoint, body, job_parameters(name)))
+            print_message(options, f'job "{name}" {result}')
 
 
 @job.command()
@@ -320,8 +343,12 @@ def failback(name: str) -> None:
     The nodes are ordered as in the job's `nodes` list, if it has one. The job moves with its next run, without waiting
     for `failback_after`.
     """
+    from peercron.api import jobs as api
+    from peercron.api.endpoint import NoFields
+
     options = options_of()
-    row = options.post(job_path(name, ":failback"))
+    row = options.call(api.FAIL_BACK, NoFields(), job_parameters(name))
+    print_record(options, row, ())
     print_message(options, f'job "{name}" returns to {row["incumbent"]} with its next run')
 
 
@@ -331,16 +358,20 @@ def failback(name: str) -> None:
 @common()
 def rm(names: tuple[str, ...], yes: bool) -> None:
     """Delete jobs, and cancel their active runs."""
+    from peercron.api import jobs as api
+    from peercron.api.endpoint import NoQuery
+
     options = options_of()
-    rows = {(row := options.get(job_path(name)))["key"]: row for name in names}
+    found: list[JobView] = [options.get(job_path(name)) for name in names]
     confirm(f"delete {', '.join(names)}?", yes=yes)
-    for key in _dependents_first(rows):
-        name = short_name(key)
-        options.connection().request("DELETE", job_path(name))
-        print_message(options, f'job "{name}" deleted')
+    with printed_rows(options, name="deleted") as rows:
+        for key in _dependents_first({row["key"]: row for row in found}):
+            name = short_name(key)
+            rows.append(options.call(api.DELETE, NoQuery(), job_parameters(name)))
+            print_message(options, f'job "{name}" deleted')
 
 
-def _dependents_first(rows: dict[str, Row]) -> list[str]:
+def _dependents_first(rows: dict[str, JobView]) -> list[str]:
     """Return the keys in an order in which the jobs can be deleted: each job after the jobs that depend on it."""
     from graphlib import TopologicalSorter
 
@@ -361,13 +392,13 @@ def slices(name: str) -> None:
     --addr chooses the node. Works without a leader.
     """
     options = options_of()
-    answer = options.get("/v1/slices", job=name, consistency="stale")
+    answer: Slices = options.get("/v1/slices", job=name, consistency="stale")
     if not answer["jobs"]:
         text = f'node {answer["node"]} has no job "{name}" in mode slice with on_absent = "skip"'
         raise Refused("not_found", text, 0)
     (row,) = answer["jobs"]
     if not options.for_people:
-        print_record(options, answer | row, (), name="job")
+        print_record(options, {**answer, **row}, (), name="job")
         return
     lines = [
         ("node", answer["node"]),
@@ -377,7 +408,7 @@ def slices(name: str) -> None:
         ("unreported", str(len(row["untold"]))),
     ]
     print_record(options, row, lines)
-    columns = (
+    columns: tuple[Column[SliceEntry], ...] = (
         Column("SLOT", lambda each: format_instant(each["scheduled_for"], options)),
         Column("OUTCOME", lambda each: each["outcome"]),
         Column("EXIT", lambda each: "–" if each["exit_code"] is None else str(each["exit_code"])),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import tomllib
 from tempfile import NamedTemporaryFile
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -13,6 +13,9 @@ from peercron.cli.jobs.jobs_toml import apply_changes, plan_changes, print_chang
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import print_line, print_message
 from peercron.errors import ConfigError, PeercronError
+
+if TYPE_CHECKING:
+    from peercron.api.jobs_toml import Change
 
 
 @click.command()
@@ -30,11 +33,11 @@ def edit(name: str, yes: bool) -> None:
     texts = [exported.body.decode()]
     try:
         document, changes = _edited(options, texts)
+        print_changes(options, changes)
         if not any(change["action"] in ("create", "update") for change in changes):
             print_message(options, "no change")
             return
-        print_changes(options, changes)
-        if yes or click.confirm("Apply this?", default=True):
+        if yes or click.confirm("Apply this?", default=True, err=options.output not in ("table", "wide")):
             apply_changes(options, document, prune=False)
             print_message(options, "applied")
     except (PeercronError, click.Abort):
@@ -50,7 +53,7 @@ def _keep(text: str) -> str:
     return file.name
 
 
-def _edited(options: Options, texts: list[str]) -> tuple[dict[str, Any], list[dict[str, Any]]]:
+def _edited(options: Options, texts: list[str]) -> tuple[dict[str, Any], list[Change]]:
     """Let the user edit the last text in `texts` until it is valid. Each saved text is appended to `texts`.
 
     Returns the document and its planned changes. Both are empty if the user closes the editor without saving.
@@ -65,5 +68,5 @@ def _edited(options: Options, texts: list[str]) -> tuple[dict[str, Any], list[di
             return document, plan_changes(options, document, prune=False)
         except (tomllib.TOMLDecodeError, ConfigError) as error:
             print_line(f"not valid: {error}", err=True)
-            if not click.confirm("Edit again?", default=True):
+            if not click.confirm("Edit again?", default=True, err=options.output not in ("table", "wide")):
                 raise click.Abort from None

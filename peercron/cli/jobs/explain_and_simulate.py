@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from itertools import islice
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -16,6 +16,10 @@ from peercron.cli.output import Column, print_line, print_message, print_record,
 from peercron.cli.route_paths import job_path
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.units import counted
+
+if TYPE_CHECKING:
+    from peercron.api.jobs import Explanation
+
 
 DAY_MS = 86_400_000
 #: Maximum number of lines that `simulate` prints.
@@ -43,7 +47,7 @@ def explain(name: str, at: str | None) -> None:
 
         print_slot(options, name, at)
         return
-    row = options.get(job_path(name, "/explain"))
+    row: Explanation = options.get(job_path(name, "/explain"))
     if not options.for_people:
         print_record(options, row, (), name="job")
         return

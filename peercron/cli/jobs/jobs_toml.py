@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -17,6 +16,8 @@ from peercron.errors import ConfigError, OutcomeUnknown, Unreachable
 from peercron.units import counted
 
 if TYPE_CHECKING:
+    from peercron.api.endpoint import Endpoint, Out
+    from peercron.api.jobs_toml import Applied, Change, PruneQuery
     from peercron.jobspec.jobs_toml import JobsFile
 
 #: Even a busy node checks and applies jobs at this rate. A request's timeout grows by 1/JOBS_PER_SECOND s for each job.
@@ -46,29 +47,36 @@ def located_problems(file: JobsFile, options: Options) -> Iterator[None]:
         raise located(error, file) from None
 
 
-def plan_changes(options: Options, document: dict[str, Any], *, prune: bool) -> list[dict[str, Any]]:
+def plan_changes(options: Options, document: dict[str, Any], *, prune: bool) -> list[Change]:
     """Return what applying a document would change."""
+    from peercron.api import jobs_toml as api
+
     try:
         # A plan changes nothing. So if a node does not answer, it is safe to retry on the next node (`again`).
-        answer = _send(options, "/v1/plan", document, prune=prune, again=True)
+        answer = _send(options, api.PLAN, document, prune=prune, again=True)
     except OutcomeUnknown as error:
         raise Unreachable(f"{error.message.partition(';')[0]}; a plan changes nothing") from None
-    changes: list[dict[str, Any]] = answer["changes"]
-    return changes
+    return answer["changes"]
 
 
-def apply_changes(options: Options, document: dict[str, Any], *, prune: bool) -> dict[str, Any]:
+def apply_changes(options: Options, document: dict[str, Any], *, prune: bool) -> Applied:
     """Apply a document, and return the response. Its `changes` lists the changes; `changed` counts changed jobs."""
-    return _send(options, "/v1/apply", document, prune=prune, again=False)
+    from peercron.api import jobs_toml as api
+
+    return _send(options, api.APPLY, document, prune=prune, again=False)
 
 
-def _send(options: Options, path: str, document: dict[str, Any], *, prune: bool, again: bool) -> dict[str, Any]:
+def _send(
+    options: Options, endpoint: Endpoint[PruneQuery, Out], document: dict[str, Any], *, prune: bool, again: bool
+) -> Out:
+    from peercron.api import jobs_toml as api
+
     jobs = document.get("jobs")
     count = len(jobs) if isinstance(jobs, list | dict) else 0
-    send = partial(options.connection().request, "POST", path, document, params={"prune": 1} if prune else {})
-    with while_waiting(f"{'planning' if path.endswith('plan') else 'applying'} {counted(count, 'job')}"):
-        answer: dict[str, Any] = send(answer_s=count / JOBS_PER_SECOND, again=again).json
-    return answer
+    with while_waiting(f"{'planning' if endpoint.id == api.PLAN.id else 'applying'} {counted(count, 'job')}"):
+        return options.call(
+            endpoint, api.PruneQuery(prune), body=document, answer_s=count / JOBS_PER_SECOND, again=again
+        )
 
 
 @click.command()
@@ -84,12 +92,12 @@ def apply(file: str, prune: bool, dry_run: bool) -> None:
     jobs = open_jobs_file(file)
     with located_problems(jobs, options):
         if dry_run:
-            answer: dict[str, Any] = {"changes": plan_changes(options, jobs.document, prune=prune)}
+            answer: Applied = {"changed": 0, "changes": plan_changes(options, jobs.document, prune=prune)}
         else:
             answer = apply_changes(options, jobs.document, prune=prune)
     print_changes(options, answer["changes"])
     changed = _counts(answer["changes"], "to {}" if dry_run else "{}d")
-    if not changed and (count := answer.get("changed")):
+    if not changed and (count := answer["changed"]):
         # The first answer was lost, so the request was sent again. The second answer has no changes, because the first
         # request had already made them.
         changed = f"{counted(count, 'job')} (the first answer was lost)"
@@ -116,7 +124,7 @@ def plan(file: str, prune: bool, detailed_exitcode: bool) -> int:
     return CHANGES if counts and detailed_exitcode else OK
 
 
-def print_changes(options: Options, changes: Sequence[dict[str, Any]]) -> None:
+def print_changes(options: Options, changes: Sequence[Change]) -> None:
     """Print the planned or applied changes of jobs. Unchanged jobs appear only in formats for programs."""
     if not options.for_people:
         print_rows(options, changes, (), name="job")
@@ -134,7 +142,7 @@ def print_changes(options: Options, changes: Sequence[dict[str, Any]]) -> None:
                 print_line(f"    note: {note}")
 
 
-def _print_schedule(change: dict[str, Any]) -> None:
+def _print_schedule(change: Change) -> None:
     if "in_words" in change:
         runs = change.get("next", ())
         # Leave out the UTC offset: `in_words` names the time zone if it matters. Leave out the seconds if all are zero.
@@ -150,7 +158,7 @@ def _value_text(value: object) -> str:
     return "–" if value is None else value if isinstance(value, str) else value_to_toml(value)
 
 
-def _counts(changes: Sequence[dict[str, Any]], form: str) -> str:
+def _counts(changes: Sequence[Change], form: str) -> str:
     """Say how many jobs are created, updated and deleted.
 
     `form` is a template for the verb: "to {}" gives "2 to create, 1 to delete", and "{}d" gives "2 created, 1 deleted".

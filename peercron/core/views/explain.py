@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import Any
+from typing import TYPE_CHECKING
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INSTANT_MS_MAX
@@ -39,6 +39,10 @@ from peercron.core.schedule.zones import zone_named
 from peercron.core.views.capacity_shortages import ADVICE, full_members, shortages
 from peercron.units import counted
 
+if TYPE_CHECKING:
+    from peercron.api.jobs import Explanation
+
+
 DAY_MS = 86_400_000
 #: The explanation of a job in mode slice examines this many of the next slots.
 SLICE_SLOTS_EXPLAINED = 20
@@ -46,7 +50,7 @@ SLICE_SLOTS_EXPLAINED = 20
 LIVE_FLOWS_EXPLAINED = 5
 
 
-def explain(state: ClusterState, job: Job) -> dict[str, Any]:
+def explain(state: ClusterState, job: Job) -> Explanation:
     """Return a JSON object that explains why the job runs or does not run, and what it waits for.
 
     Its field `why` lists sentences, the most important one first. The other fields have data for programs.

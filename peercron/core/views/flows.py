@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator
-from enum import StrEnum
 from graphlib import TopologicalSorter
-from typing import Any
+from typing import TYPE_CHECKING
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.flow_states import FlowState, StepState
 from peercron.core.model.flows import Step
 from peercron.core.model.runs import Run
 from peercron.core.names import short_name
@@ -22,37 +22,11 @@ from peercron.core.reasons.outcomes import outcome_code
 from peercron.core.views.explain_slot import local_zone
 from peercron.core.views.json_rows import instant
 
-
-class FlowState(StrEnum):
-    """The state of a flow. In any state but queued and running, the flow has ended, and only a retry can resume it."""
-
-    QUEUED = "queued"  # the first run of the flow has not started yet
-    RUNNING = "running"
-    SUCCEEDED = "succeeded"
-    FAILED = "failed"
-    CANCELLED = "cancelled"
-    SKIPPED = "skipped"  # nothing failed, but a step did not run, for example because its job was paused
+if TYPE_CHECKING:
+    from peercron.api.flows import FlowView, StepView
 
 
-class StepState(StrEnum):
-    """The state of a step: waiting, not needed, or the state of its run."""
-
-    QUEUED = "queued"
-    RUNNING = "running"
-    SUCCEEDED = "succeeded"
-    FAILED = "failed"
-    TIMED_OUT = "timed_out"
-    CANCELLED = "cancelled"
-    LOST = "lost"
-    SKIPPED = "skipped"
-    MISSED = "missed"
-    WAITING = "waiting"  # the step waits for earlier steps
-    #: The step did not run, either because it handles failures and no earlier step failed, or because all steps that it
-    #: waits for are NOT_NEEDED too.
-    NOT_NEEDED = "not_needed"
-
-
-def flow_view(state: ClusterState, known: KnownFlow) -> dict[str, Any]:
+def flow_view(state: ClusterState, known: KnownFlow) -> FlowView:
     """Return the JSON of a flow."""
     flow, steps = known.flow, [_step_view(state, known, key) for key in steps_in_order(state, known)]
     found, reason = _standing(known, steps)
@@ -103,19 +77,19 @@ def steps_in_order(state: ClusterState, known: KnownFlow) -> list[str]:
     return list(dict.fromkeys([*order.static_order(), *known.steps]))
 
 
-def _step_view(state: ClusterState, known: KnownFlow, key: str) -> dict[str, Any]:
+def _step_view(state: ClusterState, known: KnownFlow, key: str) -> StepView:
     step = known.steps.get(key)
     after = list(awaited(state, known.flow.job_key, key)) if key in state.job_uids else []
     if step is None:
         waits = "waits for " + ", ".join(_still_awaited(state, known, key))
-        return _view(key, StepState.WAITING, waits) | {"after": after}
+        return _view(key, StepState.WAITING, after, waits)
     run = find_run(state, step.run_id)
     reason = run.reason if run is not None and not step.ended_ms else step.reason
     now = run.state if run is not None else step.state
     found = StepState.NOT_NEEDED if step.needless else StepState(now.value)
-    return (
-        _view(key, found, words(reason), outcome_code(found, reason)) | {"after": after} | _run_facts(state, step, run)
-    )
+    view = _view(key, found, after, words(reason), outcome_code(found, reason))
+    _add_run(view, state, step, run)
+    return view
 
 
 def _still_awaited(state: ClusterState, known: KnownFlow, key: str) -> Iterator[str]:
@@ -124,7 +98,7 @@ def _still_awaited(state: ClusterState, known: KnownFlow, key: str) -> Iterator[
             yield short_name(upstream)
 
 
-def _view(key: str, found: StepState, reason: str, reason_code: str = "") -> dict[str, Any]:
+def _view(key: str, found: StepState, after: list[str], reason: str, reason_code: str = "") -> StepView:
     return {
         "job": key,
         "state": found.value,
@@ -137,34 +111,28 @@ def _view(key: str, found: StepState, reason: str, reason_code: str = "") -> dic
         "nodes": [],
         "attempts": 0,
         "result": None,
+        "after": after,
     }
 
 
-def _run_facts(state: ClusterState, step: Step, run: Run | None) -> dict[str, Any]:
-    """Return what is known of a step's run. If the run has been dropped, its start and duration are missing."""
-    facts = {
-        "run": step.run_id,
-        "finished_at": instant(step.ended_ms or None),
-        "result": json.loads(step.result) if step.result else None,
-    }
-    if run is None:
-        entry = find_entry(state, step.run_id)
-        nodes = [name_of(state, entry.member)] if entry is not None and entry.member else []
-        return facts | {"nodes": nodes, "attempts": entry.attempts if entry is not None else 0}
-    started_ms, tries = start_of_run(state, run), attempts_of(state, run)
-    return facts | {
-        "started_at": instant(started_ms),
-        "duration_ms": _duration_ms(started_ms, run.finished_ms),
-        "nodes": list(dict.fromkeys(name_of(state, attempt.member) for attempt in tries)),
-        "attempts": max((attempt.n for attempt in tries), default=0),  # each shard counts its attempts from 1
-    }
+def _add_run(view: StepView, state: ClusterState, step: Step, run: Run | None) -> None:
+    """Add what is known of a step's run. If the run has been dropped, its start and duration are missing."""
+    view["run"], view["finished_at"] = step.run_id, instant(step.ended_ms or None)
+    view["result"] = json.loads(step.result) if step.result else None
+    if run is not None:
+        started_ms, tries = start_of_run(state, run), attempts_of(state, run)
+        view["started_at"], view["duration_ms"] = instant(started_ms), _duration_ms(started_ms, run.finished_ms)
+        view["nodes"] = list(dict.fromkeys(name_of(state, attempt.member) for attempt in tries))
+        view["attempts"] = max((attempt.n for attempt in tries), default=0)  # each shard counts its attempts from 1
+    elif (entry := find_entry(state, step.run_id)) is not None:
+        view["nodes"], view["attempts"] = [name_of(state, entry.member)] if entry.member else [], entry.attempts
 
 
 #: A flow has succeeded if each of its steps has ended in one of these states.
 _WELL = frozenset({StepState.SUCCEEDED, StepState.NOT_NEEDED})
 
 
-def _standing(known: KnownFlow, steps: Iterable[dict[str, Any]]) -> tuple[FlowState, str]:
+def _standing(known: KnownFlow, steps: Iterable[StepView]) -> tuple[FlowState, str]:
     """Return the state of a flow, and a text about the step that explains this state best."""
     flow = known.flow
     unwell = [step for step in steps if step["state"] not in _WELL]
@@ -182,7 +150,7 @@ def _standing(known: KnownFlow, steps: Iterable[dict[str, Any]]) -> tuple[FlowSt
     return (FlowState.SKIPPED, _in_words(unwell[:1])) if unwell else (FlowState.SUCCEEDED, "")
 
 
-def _in_words(steps: Iterable[dict[str, Any]]) -> str:
+def _in_words(steps: Iterable[StepView]) -> str:
     """Return the name, state and reason of the only step in `steps` as a text, or "" if `steps` is empty.
 
     >>> _in_words([{"job": "default/clean_a", "state": "failed", "reason": "exit code 1"}])

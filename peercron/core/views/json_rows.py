@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, overload
+from typing import TYPE_CHECKING, overload
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import ALONE
@@ -18,12 +17,15 @@ from peercron.core.queries.incoming_payloads import payload_of
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_flows import flow_of_slot
 from peercron.core.queries.queue_item_runs import item_of
-from peercron.core.queries.runs import find_entry, find_run, run_of_shard
+from peercron.core.queries.runs import find_entry, find_run, last_entry, run_of_shard
 from peercron.core.reasons import code_of, words
 from peercron.core.reasons.outcomes import outcome_code
 
 if TYPE_CHECKING:
+    from peercron.api import jobs as jobs_api
     from peercron.api.members import MemberView
+    from peercron.api.runs import AttemptView, PayloadView, RunView, ShardView
+
 
 #: The Unix epoch. It is a naive datetime, because `isoformat` would otherwise append "+00:00" to each timestamp.
 _EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001
@@ -44,9 +46,9 @@ def instant(at_ms: int | None) -> str | None:
     return (_EPOCH + timedelta(milliseconds=at_ms)).isoformat(timespec="milliseconds") + "Z"
 
 
-def run_view(state: ClusterState, run: Run) -> dict[str, Any]:
+def run_view(state: ClusterState, run: Run) -> RunView:
     """Return the JSON of a run. `output_tail` comes from the last attempt."""
-    return {
+    view: RunView = {
         "id": run.id,
         "job": run.job_key,
         "slot": run.slot_ms,
@@ -66,19 +68,28 @@ def run_view(state: ClusterState, run: Run) -> dict[str, Any]:
         "attempts": [_attempt_view(state, attempt) for attempt in run.attempts],
         "output_tail": run.attempts[-1].output_tail if run.attempts else "",
         "flow": "" if run.flow == ALONE else run.flow,
-        **item_of(state, run),
-        **_payload_view(state, run),
-        **_shards_view(state, run),
     }
+    if item := item_of(state, run):
+        view["queue"], view["item"] = item["queue"], item["item"]
+    if payload := _payload_view(state, run):
+        view["payload"] = payload
+    _add_shards(view, state, run)
+    return view
 
 
-def _payload_view(state: ClusterState, run: Run) -> dict[str, Any]:
-    """Describe the payload of a run without its content. Returns {} if the run never had a payload."""
+def _payload_view(state: ClusterState, run: Run) -> PayloadView | None:
+    """Describe the payload of a run without its content. Returns None if the run never had a payload."""
     payload = payload_of(state, run)
     if payload is None:
-        return {"payload": {"bytes": run.payload_bytes, "kept": False}} if run.payload_bytes else {}
-    facts = {"type": payload.content_type, "event": payload.event, "event_id": payload.event_id}
-    return {"payload": {"bytes": payload.size, "kept": True, "left_out": list(payload.left_out), **facts}}
+        return {"bytes": run.payload_bytes, "kept": False} if run.payload_bytes else None
+    return {
+        "bytes": payload.size,
+        "kept": True,
+        "left_out": list(payload.left_out),
+        "type": payload.content_type,
+        "event": payload.event,
+        "event_id": payload.event_id,
+    }
 
 
 def _mode_of(state: ClusterState, run: Run) -> str | None:
@@ -88,25 +99,22 @@ def _mode_of(state: ClusterState, run: Run) -> str | None:
     return definition.mode.value if definition is not None else None
 
 
-def _shards_view(state: ClusterState, run: Run) -> dict[str, Any]:
-    """Return the JSON fields that link a sharded run to its shards, or a shard to its parent run.
-
-    Returns {} for other runs.
+def _add_shards(view: RunView, state: ClusterState, run: Run) -> None:
+    """Add the fields that link a sharded run to its shards, or a shard to its parent run.
 
     In mode contend, the field `asked` lists the nodes that have not yet answered whether they can take the run.
     """
     if run.parent:
-        return {"parent": run.parent, "shard": run.shard}
-    if not run.shards and run.id not in state.contests:
-        return {}
-    shards = [*(run_of_shard(run, shard) for shard in run.ended), *live_shards(state, run)]
-    rows = [_shard_view(state, shard) for shard in sorted(shards, key=lambda shard: shard.shard)]
-    asked = [name_of(state, member_id) for member_id in state.contests.get(run.id, ())]
-    barrier = {"barrier_opened_at": instant(run.opened_ms or None)} if run.barrier_by_ms else {}
-    return {"shards": rows, "asked": asked, **barrier}
+        view["parent"], view["shard"] = run.parent, run.shard
+    elif run.shards or run.id in state.contests:
+        shards = [*(run_of_shard(run, shard) for shard in run.ended), *live_shards(state, run)]
+        view["shards"] = [_shard_view(state, shard) for shard in sorted(shards, key=lambda shard: shard.shard)]
+        view["asked"] = [name_of(state, member_id) for member_id in state.contests.get(run.id, ())]
+        if run.barrier_by_ms:
+            view["barrier_opened_at"] = instant(run.opened_ms or None)
 
 
-def _shard_view(state: ClusterState, shard: Run) -> dict[str, Any]:
+def _shard_view(state: ClusterState, shard: Run) -> ShardView:
     last = shard.attempts[-1] if shard.attempts else None
     return {
         "id": shard.id,
@@ -119,7 +127,7 @@ def _shard_view(state: ClusterState, shard: Run) -> dict[str, Any]:
     }
 
 
-def find_run_view(state: ClusterState, run_id: str) -> dict[str, Any] | None:
+def find_run_view(state: ClusterState, run_id: str) -> RunView | None:
     """Return the JSON of a run or a slot.
 
     The JSON comes from the ledger entry if the slot got no run, or if the run has been dropped. Returns None if neither
@@ -151,7 +159,7 @@ def is_chosen(job: Job, namespace: str | None, owner: str | None, tag: str | Non
     )
 
 
-def job_view(state: ClusterState, job: Job, definition: Mapping[str, Any]) -> dict[str, Any]:
+def job_view(state: ClusterState, job: Job, definition: jobs_api.JobDefinition) -> jobs_api.JobView:
     """Return the JSON of a job: its definition in the terms of jobs.toml, and its status.
 
     `next` is the time of the next slot. It is null if the job or the cluster is paused, if no slot follows, or if the
@@ -160,7 +168,10 @@ def job_view(state: ClusterState, job: Job, definition: Mapping[str, Any]) -> di
     cursor = state.cursors[job.uid]
     live = [state.runs[run_id] for run_id in state.live_runs.get(job.uid, ())]
     upcoming = cursor.next_ms if cursor.next_ms != -1 and not (job.paused or state.paused) else None
+    last = last_entry(state, job.uid)
     return {
+        "name": job.definition.name,
+        "namespace": job.definition.namespace,
         **definition,
         "mode": job.definition.mode.value,
         **_placement_view(state, job),
@@ -174,16 +185,23 @@ def job_view(state: ClusterState, job: Job, definition: Mapping[str, Any]) -> di
         "next": instant(upcoming),
         "running": sum(run.state is RunState.RUNNING for run in live),
         "queued": sum(run.state is RunState.QUEUED for run in live),
+        "last": ledger_view(state, last) if last else None,
     }
 
 
-def pause_view(job: Job) -> dict[str, Any]:
+def pause_view(job: Job) -> jobs_api.PauseView:
     """Return the end time, the note and the author of the job's pause. Fields without a value are omitted."""
-    view = {"paused_until": instant(job.pause_end_ms or None), "pause_note": job.pause_note, "paused_by": job.paused_by}
-    return {name: value for name, value in view.items() if value}
+    view: jobs_api.PauseView = {}
+    if job.pause_end_ms:
+        view["paused_until"] = instant(job.pause_end_ms)
+    if job.pause_note:
+        view["pause_note"] = job.pause_note
+    if job.paused_by:
+        view["paused_by"] = job.paused_by
+    return view
 
 
-def _placement_view(state: ClusterState, job: Job) -> dict[str, Any]:
+def _placement_view(state: ClusterState, job: Job) -> jobs_api.JobDetails:
     """Return the current node of a job in mode standby, or the order of the nodes in mode turns."""
     match job.definition.mode:
         case Mode.STANDBY:
@@ -195,7 +213,7 @@ def _placement_view(state: ClusterState, job: Job) -> dict[str, Any]:
             return {}
 
 
-def ledger_view(state: ClusterState, entry: LedgerEntry) -> dict[str, Any]:
+def ledger_view(state: ClusterState, entry: LedgerEntry) -> jobs_api.LedgerEntry:
     """Return the JSON of a ledger entry."""
     return {
         "run": entry.run_id,
@@ -234,7 +252,7 @@ def member_view(state: ClusterState, member: Member) -> MemberView:
     }
 
 
-def _attempt_view(state: ClusterState, attempt: Attempt) -> dict[str, Any]:
+def _attempt_view(state: ClusterState, attempt: Attempt) -> AttemptView:
     return {
         "n": attempt.n,
         "node": name_of(state, attempt.member),
@@ -254,7 +272,7 @@ def _attempt_view(state: ClusterState, attempt: Attempt) -> dict[str, Any]:
     }
 
 
-def _run_view_of_entry(state: ClusterState, entry: LedgerEntry, job_key: str, flow: str) -> dict[str, Any]:
+def _run_view_of_entry(state: ClusterState, entry: LedgerEntry, job_key: str, flow: str) -> RunView:
     """Return the JSON of a run that is no longer in the state, or of a slot that got no run."""
     assert entry.outcome not in LIVE_RUN_STATES, "the ledger has only final outcomes"
     ended = Run(

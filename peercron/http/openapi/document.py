@@ -19,6 +19,7 @@ from peercron.http.auth import RUN_SCOPES
 from peercron.http.openapi import parameters, tags
 from peercron.http.openapi.docstrings import field_descriptions, sentences
 from peercron.http.openapi.errors import STATUSES, Problem, refusals_of, response_of
+from peercron.http.openapi.job_schemas import complete_job_view
 from peercron.http.openapi.operation import JSON, Content, Operation, content_of
 from peercron.http.openapi.queries import query_schemas
 from peercron.http.request_parameters import Handler, Route
@@ -107,6 +108,7 @@ class _DocumentWriter:
                 part.setdefault("additionalProperties", False)
         for name in ("BatchedResponse", "EventView"):
             del parts[name]["additionalProperties"]
+        complete_job_view(parts)
         for name, refine in tags.REFINED.items():
             refine(parts[name])
         return cls(

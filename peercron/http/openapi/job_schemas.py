@@ -8,6 +8,7 @@ from itertools import combinations
 from typing import Any, Final
 
 from peercron.api.field_types import DURATION, IN_NAMESPACE, JOB_NAME, NAME
+from peercron.api.jobs import VIEW_FIELDS
 from peercron.jobspec.keys import Form, Key
 from peercron.jobspec.schema import (
     TASK_KEYS,
@@ -39,6 +40,13 @@ _FORMS: Final[Mapping[Form, Schema]] = {
     "params": {"additionalProperties": {"type": ["string", "number", "boolean"]}},
     "environment": {"additionalProperties": {"anyOf": [{"type": "string"}, _REFERENCE]}},
 }
+
+
+def complete_job_view(schemas: Mapping[str, Schema]) -> None:
+    """Give the schema of `JobView` the keys as `JobTable` declares them. Its own types of them are less exact."""
+    view = schemas["JobView"]
+    own = {name: each for name, each in view["properties"].items() if name in {*VIEW_FIELDS, "mode", "paused"}}
+    view["properties"] = schemas["JobTable"]["properties"] | own
 
 
 def _add_keys(schema: Schema, table: type[Table]) -> None:

@@ -19,7 +19,7 @@ def query_schemas(query: type[Query]) -> dict[str, Schema]:
     parts = msgspec.json.schema(query)["$defs"]
     whole = parts[query.__name__]
     texts: dict[str, str] = {}
-    for base in reversed(query.__mro__):
+    for base in reversed(query.__mro__[: query.__mro__.index(Query)]):
         texts |= field_descriptions(inspect.cleandoc(base.__doc__ or ""))
     return {
         name: _parameter(schema, parts)

@@ -10,6 +10,10 @@ from typing import Any, Final, NamedTuple
 
 from aiohttp import web
 
+from peercron.api import external_triggers as api
+from peercron.api.endpoint import NoQuery
+from peercron.api.jobs import RunBody
+from peercron.api.runs import StartedRun
 from peercron.core.commands import CallHook, EmitEvent, StagePayload
 from peercron.core.feature_level import SINCE
 from peercron.core.limits import PAYLOAD_BYTES_MAX, PAYLOAD_PART_BYTES_MAX
@@ -19,18 +23,18 @@ from peercron.core.model.task_kinds import CommandTask, EnvEntry
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.reasons import words
-from peercron.core.views import json_rows
 from peercron.errors import ConfigError, NoLeader, OutcomeUnknown, Problem, Refused
 from peercron.execution.shepherd.environment import Unresolved, resolve
 from peercron.http.auth import CALLER, authorize, caller_of
-from peercron.http.body_fields import json_body, parse_json, read_fields
+from peercron.http.body_fields import json_body, parse_json
 from peercron.http.commit import commit, was_committed_before
+from peercron.http.endpoints import Reply, serves
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.origin_and_host_checks import check_host
-from peercron.http.request_parameters import Route, fresh_state, with_namespace
-from peercron.http.response import json_response
+from peercron.http.request_parameters import fresh_state, with_namespace
 from peercron.http.routes.jobs import find_job, job_key
+from peercron.http.routes.runs import started_run
 from peercron.http.webhook_bodies import (
     EVENT_HEADERS,
     FORM,
@@ -61,7 +65,8 @@ class HookCall(NamedTuple):
     fields: Mapping[str, Any] = MappingProxyType({})
 
 
-async def call_hook(request: web.Request) -> web.Response:
+@serves(api.CALL_HOOK)
+async def call_hook(request: web.Request, _: NoQuery) -> api.Pong | Reply[StartedRun]:
     """Run a job by its webhook. The request's body, JSON or an HTML form, becomes the run's payload. The fields of the
     body become its params. Fields that exceed the limits of params are only in the payload.
 
@@ -85,7 +90,7 @@ async def call_hook(request: web.Request) -> web.Response:
         request[CALLER] = f"webhook {key}"
     event = read_event(request.headers, call.fields)
     if event.name == PING and "X-GitHub-Event" in request.headers:
-        return json_response({"event": PING})
+        return api.Pong(event=PING)
     if node_of(request).state.level < PAYLOAD_LEVEL:
         done = await commit(request, CallHook(key, all_params(call.fields)))
     else:
@@ -93,22 +98,22 @@ async def call_hook(request: web.Request) -> web.Response:
         upload, rest = await _upload(request, call.payload)
         payload = Payload((rest,) if rest else (), call.content_type, event.name, event.id, left_out)
         done = await commit(request, CallHook(key, params, payload if payload != Payload() else None, upload))
-    state = node_of(request).state
-    return json_response(json_rows.find_run_view(state, str(done.value)) or {"id": done.value}, status=202)
+    return Reply(started_run(node_of(request).state, str(done.value)), status=202)
 
 
-async def emit_event(request: web.Request) -> web.Response:
+@serves(api.EMIT_EVENT)
+async def emit_event(request: web.Request, body: RunBody) -> api.Emitted:
     """Emit an event. It starts the jobs that wait for it, with the `params` of the body.
 
     Paused jobs do not start. The overlap policy of each job applies, too.
     """
     key = with_namespace(request.match_info["name"])
-    params = read_params((await read_fields(request, "params")).values.get("params", {}))
+    params = read_params(body.params)
     if problem := words(flaw(params, CommandTask())):  # check the params even if no job waits for the event
         raise ConfigError([Problem(*problem.split(": ", 1))])
     namespace, _, name = key.partition("/")
     done = await commit(request, EmitEvent(namespace, name, params))
-    return json_response({"event": key, "jobs": done.value}, status=202)
+    return {"event": key, "jobs": int(done.value or 0)}
 
 
 async def _read_call(request: web.Request, secret: EnvEntry | None) -> HookCall:
@@ -172,9 +177,3 @@ async def _upload(request: web.Request, payload: bytes) -> tuple[int, bytes]:
         except OutcomeUnknown:
             raise NoLeader from None  # no run was started, so the client can safely send the whole request again
     return upload, payload[starts[-1] :]
-
-
-ROUTES = (
-    Route("POST", "/v1/hooks/{name}", call_hook, None),
-    Route("POST", "/v1/events/{name}", emit_event, Scope.DATA),
-)

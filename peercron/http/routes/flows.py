@@ -8,69 +8,61 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 from heapq import merge
-from typing import Any
 
 from aiohttp import web
 
+from peercron.api import flows as api
+from peercron.api.endpoint import NoFields, NoQuery
+from peercron.api.parameters import instant_ms
 from peercron.config.fields import nearest
 from peercron.core.apply.flows.retry_and_cancel import steps_of_retry
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused as RefusedCommand
 from peercron.core.commands import CancelFlow, RetryFlow
-from peercron.core.model.tokens import Scope
+from peercron.core.model.flow_states import FlowState
 from peercron.core.queries.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows
 from peercron.core.reasons import coded, words
-from peercron.core.views.flows import FlowState, flow_view
+from peercron.core.views.flows import flow_view
 from peercron.errors import Refused
-from peercron.http.body_fields import read_fields
 from peercron.http.commit import commit
+from peercron.http.endpoints import Reply, serves
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import (
-    BLOCKING_PARAMETERS,
-    Route,
     fresh_state,
-    query_instant_ms,
-    query_integer,
     with_namespace,
 )
-from peercron.http.response import blocking_response, json_response
 from peercron.node.cooperative_iteration import list_cooperatively
 
 _PLACE = re.compile(r"([0-9]{1,15})~(.{1,99})")
 
 
-async def list_flows(request: web.Request) -> web.Response:
+@serves(api.LIST)
+async def list_flows(request: web.Request, query: api.FlowsQuery) -> api.FlowList:
     """List live and ended flows, the newest first. ?job= selects the flows in which a job takes part.
 
     ?state= selects one or more states, separated by commas. ?since= leaves out flows that ended before that instant. If
     there are more flows than `limit`, the response has `next`. Give it as `after` to get the next page.
     """
-    node, after = node_of(request), _read_place(request)
-    limit = query_integer(request, "limit", 100, low=1, high=1_000)
-    states, since_ms = _read_states(request), query_instant_ms(request, "since", 0)
-    job = with_namespace(request.query["job"]) if "job" in request.query else ""
-
-    async def view() -> dict[str, Any]:
-        state = node.state
-        uids = _uids_of(state, job) if job else list(state.jobs)
-        places = merge(*await list_cooperatively(places_of_flows(state, uid) for uid in uids), reverse=True)
-        later = (place for place in places if after is None or place < after)
-        chosen = _choose(state, later, job, since_ms, states, limit + 1)
-        flows = [row for row in await list_cooperatively(chosen) if row is not None]
-        more = {"next": _place_text(flows[limit - 1][0])} if len(flows) > limit else {}
-        return {"flows": [row for _, row in flows[:limit]]} | more
-
-    return await blocking_response(request, view)
+    state, limit, after = node_of(request).state, query.limit, _read_place(query.after)
+    states, job = _read_states(query.state), "" if query.job is None else with_namespace(query.job)
+    uids = _uids_of(state, job) if job else list(state.jobs)
+    places = merge(*await list_cooperatively(places_of_flows(state, uid) for uid in uids), reverse=True)
+    later = (place for place in places if after is None or place < after)
+    chosen = _choose(state, later, job, instant_ms(query.since), states, limit + 1)
+    flows = [row for row in await list_cooperatively(chosen) if row is not None]
+    page: api.FlowList = {"flows": [row for _, row in flows[:limit]]}
+    if len(flows) > limit:
+        page["next"] = _place_text(flows[limit - 1][0])
+    return page
 
 
 def _place_text(place: FlowPlace) -> str:
     return f"{place.created_ms}~{place.flow_id}"
 
 
-def _read_place(request: web.Request) -> FlowPlace | None:
+def _read_place(text: str | None) -> FlowPlace | None:
     """Return the pagination cursor from ?after=, or None if the request is for the first page."""
-    text = request.query.get("after")
     if text is None:
         return None
     found = _PLACE.fullmatch(text)
@@ -79,9 +71,9 @@ def _read_place(request: web.Request) -> FlowPlace | None:
     return FlowPlace.of(int(found[1]), found[2])
 
 
-def _read_states(request: web.Request) -> frozenset[str]:
+def _read_states(text: str) -> frozenset[str]:
     """Return the flow states that ?state= selects. An empty set means all states."""
-    given = [word.strip() for word in request.query.get("state", "").split(",") if word.strip()]
+    given = [word.strip() for word in text.split(",") if word.strip()]
     states = [state.value for state in FlowState]
     for word in given:
         if word not in states:
@@ -106,7 +98,7 @@ def _uids_of(state: ClusterState, key: str) -> list[str]:
 
 def _choose(
     state: ClusterState, places: Iterable[FlowPlace], job: str, since_ms: int, states: frozenset[str], limit: int
-) -> Iterator[tuple[FlowPlace, dict[str, Any]] | None]:
+) -> Iterator[tuple[FlowPlace, api.FlowView] | None]:
     """Yield up to `limit` flows that match. Yield None for other flows, so that the caller can let other tasks run."""
     for place in places:
         known = find_flow(state, place.flow_id)
@@ -123,29 +115,27 @@ def _is_wanted(known: KnownFlow, job: str, since_ms: int) -> bool:
     return takes_part and (not known.flow.ended_ms or known.flow.ended_ms >= since_ms)
 
 
-async def get_flow(request: web.Request) -> web.Response:
+@serves(api.GET)
+async def get_flow(request: web.Request, _: NoQuery) -> api.FlowView:
     """Read a flow with its steps. Each step comes after the steps that it waits for."""
-    node, flow_id = node_of(request), request.match_info["id"]
-    return await blocking_response(request, lambda: _find_view(node.state, flow_id))
+    return _find_view(node_of(request).state, request.match_info["id"])
 
 
-def _find_view(state: ClusterState, flow_id: str) -> dict[str, Any]:
+def _find_view(state: ClusterState, flow_id: str) -> api.FlowView:
     known = find_flow(state, flow_id)
     if known is None:
         raise Refused("not_found", words(coded("no_flow", flow_id)))
     return flow_view(state, known)
 
 
-async def retry_flow(request: web.Request) -> web.Response:
+@serves(api.RETRY)
+async def retry_flow(request: web.Request, body: api.FlowRetryBody) -> api.RetriedSteps | Reply[api.ChangedFlow]:
     """Retry a flow: run its unsuccessful steps and all steps after them again, in the same slot.
 
     With `from`, that step and all steps after it run again, whatever their outcome was. `dry_run` only lists the steps.
     """
-    fields = await read_fields(request, "from", "dry_run")
-    start, dry_run = fields.text("from", ""), fields.flag("dry_run")
-    fields.check()
-    command = RetryFlow(request.match_info["id"], with_namespace(start) if start else "")
-    if not dry_run:
+    command = RetryFlow(request.match_info["id"], with_namespace(body.from_) if body.from_ else "")
+    if not body.dry_run:
         await commit(request, command)
         return _response_after(request, command.flow_id)
     state = await fresh_state(request)
@@ -153,36 +143,25 @@ async def retry_flow(request: web.Request) -> web.Response:
     if isinstance(again, RefusedCommand):
         raise Refused(again.code.value, words(again.detail), again.index)
     kept = [step["job"] for step in _find_view(state, command.flow_id)["steps"] if step["job"] not in again]
-    return json_response({"flow": command.flow_id, "again": again, "kept": kept})
+    return api.RetriedSteps(flow=command.flow_id, again=list(again), kept=kept)
 
 
-async def cancel_flow(request: web.Request) -> web.Response:
+@serves(api.CANCEL)
+async def cancel_flow(request: web.Request, _: NoFields) -> Reply[api.ChangedFlow]:
     """Cancel the live runs of a flow, and start no further step of it.
 
     The response comes at once; the flow ends when the nodes have stopped its runs.
     """
-    await read_fields(request)
     flow_id = request.match_info["id"]
     await commit(request, CancelFlow(flow_id))
     return _response_after(request, flow_id)
 
 
-def _response_after(request: web.Request, flow_id: str) -> web.Response:
+def _response_after(request: web.Request, flow_id: str) -> Reply[api.ChangedFlow]:
     """Respond with the changed flow, or only with its id if the state no longer has the flow.
 
     A flow whose job was deleted is dropped from the state as soon as the flow ends.
     """
     state = node_of(request).state
     known = find_flow(state, flow_id)
-    return json_response({"id": flow_id} if known is None else flow_view(state, known), status=202)
-
-
-_FLOW = "/v1/flows/{id:[^:]+}"
-ROUTES = (
-    Route(
-        "GET", "/v1/flows", list_flows, Scope.READ, BLOCKING_PARAMETERS | {"after", "limit", "state", "job", "since"}
-    ),
-    Route("POST", f"{_FLOW}:retry", retry_flow, Scope.RUN),
-    Route("POST", f"{_FLOW}:cancel", cancel_flow, Scope.RUN),
-    Route("GET", _FLOW, get_flow, Scope.READ, BLOCKING_PARAMETERS),
-)
+    return Reply(api.FlowId(id=flow_id) if known is None else flow_view(state, known), status=202)

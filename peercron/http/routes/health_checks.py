@@ -1,52 +1,48 @@
-"""Route of health: the results of the jobs' health checks on each node."""
+"""Routes of health: the results of the jobs' health checks on each node, and this node's slots in mode slice."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 from aiohttp import web
 
+from peercron.api import health_checks as api
+from peercron.api.slice_mode import Slices
 from peercron.core import placement
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.health_checks import Check
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
-from peercron.core.model.tokens import Scope
 from peercron.core.queries import health_checks as health_rules
 from peercron.core.queries.jobs_by_topic import CHECKED
 from peercron.core.reasons import words
 from peercron.core.views import json_rows
+from peercron.http.endpoints import serves
 from peercron.http.interfaces import node_of
-from peercron.http.request_parameters import BLOCKING_PARAMETERS, Route, with_namespace
-from peercron.http.response import blocking_response
+from peercron.http.request_parameters import with_namespace
 from peercron.http.routes.jobs import find_job
 from peercron.node.cooperative_iteration import list_cooperatively
 
 
-async def health(request: web.Request) -> web.Response:
+@serves(api.LIST)
+async def health(request: web.Request, query: api.OneJobQuery) -> api.HealthList:
     """List the health checks of all jobs, with a result for each node that may run the job. ?job= selects one job."""
-    node, job_name = node_of(request), request.query.get("job")
-
-    async def view() -> dict[str, Any]:
-        state = node.state
-        if job_name is None:
-            jobs = [state.jobs[uid] for uid in state.listening.get(CHECKED, ())]
-        else:
-            jobs = [find_job(state, with_namespace(job_name))]
-        return {"health": await list_cooperatively(row for job in jobs for row in _check_views(state, job))}
-
-    return await blocking_response(request, view)
+    state = node_of(request).state
+    if query.job is None:
+        jobs = [state.jobs[uid] for uid in state.listening.get(CHECKED, ())]
+    else:
+        jobs = [find_job(state, with_namespace(query.job))]
+    return {"health": await list_cooperatively(row for job in jobs for row in _check_views(state, job))}
 
 
-def _check_views(state: ClusterState, job: Job) -> Iterator[dict[str, Any]]:
+def _check_views(state: ClusterState, job: Job) -> Iterator[api.Health]:
     members = [member for member in state.members.values() if placement.may_run(state, member, job.definition)]
     for member in members:
         for check in job.definition.checks:
             yield _check_view(state, job, check, member)
 
 
-def _check_view(state: ClusterState, job: Job, check: Check, member: Member) -> dict[str, Any]:
+def _check_view(state: ClusterState, job: Job, check: Check, member: Member) -> api.Health:
     observations = health_rules.results_of(state, job.uid, check, member.info.id)
     problem = health_rules.check_problem(state, job.uid, check, member)
     return {
@@ -68,4 +64,14 @@ def _check_view(state: ClusterState, job: Job, check: Check, member: Member) -> 
     }
 
 
-ROUTES = (Route("GET", "/v1/health", health, Scope.READ, BLOCKING_PARAMETERS | {"job"}),)
+@serves(api.LIST_SLICES)
+async def list_slices(request: web.Request, query: api.OneJobQuery) -> Slices:
+    """Show this node's slots of jobs in mode slice.
+
+    The response has each job's next slot, the slots that run now, and outcomes that the node has not reported yet.
+    Only jobs with `on_absent` = skip are listed, because the nodes run them without a leader. ?job= selects one.
+    """
+    slices, job_name = node_of(request).slices(), query.job
+    if job_name is not None:
+        slices["jobs"] = [job for job in slices["jobs"] if job["job"] == with_namespace(job_name)]
+    return slices

@@ -5,21 +5,25 @@ from __future__ import annotations
 from collections import deque
 from datetime import UTC, datetime
 from itertools import islice
-from typing import Any
+from typing import Any, cast
 from urllib.parse import quote
 
 from aiohttp import web
 
+from peercron.api import jobs as api
+from peercron.api.endpoint import NoFields, NoQuery
+from peercron.api.field_types import millis
+from peercron.api.parameters import instant_ms
+from peercron.api.runs import RunList, StartedRun
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command, DeleteJob, FailBack, PauseJob, PutJob, ResumeJob, RunJob
-from peercron.core.limits import INSTANT_MS_MAX, LEDGER_KEPT_PER_JOB
+from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.slice_mode import is_leaderless
-from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import CronTrigger
 from peercron.core.queries.job_nodes import owner
-from peercron.core.queries.runs import entries_of, last_entry, runs_of
+from peercron.core.queries.runs import entries_of, runs_of
 from peercron.core.reasons import words
 from peercron.core.reconciler.slice_mode import guard_band_conflict
 from peercron.core.schedule.calendars import left_out
@@ -32,41 +36,27 @@ from peercron.core.views.job_pagination import is_uid, place_after, uids_in_orde
 from peercron.doctor.job_preview import preview
 from peercron.errors import ConfigError, JobNotFound, Problem
 from peercron.http.auth import caller_of
-from peercron.http.body_fields import json_body, read_fields
+from peercron.http.body_fields import json_body
 from peercron.http.commit import commit
+from peercron.http.endpoints import Reply, serves
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.request_parameters import (
-    BLOCKING_PARAMETERS,
-    JOB_FILTERS,
-    READ_PARAMETERS,
-    Route,
     expected_revision,
     fresh_state,
-    query_instant_ms,
-    query_integer,
     with_namespace,
 )
-from peercron.http.response import blocking_response, encoded, json_response, revision_etag
+from peercron.http.response import encoded_list, revision_etag
+from peercron.http.routes.runs import started_run
 from peercron.jobspec.params import read_params
 from peercron.jobspec.parse import JobSpec, read_job
 from peercron.jobspec.render import render_job
-from peercron.node.cooperative_iteration import list_cooperatively
 
-#: Path of one job. A name cannot contain a colon, because a colon begins an action such as `:run`.
-JOB = "/v1/jobs/{name:[^/:]+}"
-NEXT_SLOTS_MAX = 100
+JOB = api.JOB
 #: Marks a pause without a duration. Such a pause lasts until somebody resumes the job.
 _NO_END = -1
 #: Lowest feature level at which the state records who paused a job.
 PAUSED_BY_LEVEL = 3
-JOBS_LISTED = 1_000
-JOBS_LISTED_MAX = 10_000
-#: Fields that a view adds to the definition. A PUT ignores them, so that a job can be read, edited and sent back.
-VIEW_FIELDS = frozenset(
-    {"uid", "key", "revision", "created_at", "updated_at", "next", "running", "queued", "last", "incumbent", "line",
-     "in_words", "notes", "paused_until", "pause_note", "paused_by"}
-)  # fmt: skip
 
 
 def job_key(request: web.Request) -> str:
@@ -84,54 +74,49 @@ def find_job(state: ClusterState, key: str) -> Job:
 # Routes that read jobs.
 
 
-async def list_jobs(request: web.Request) -> web.Response:
+@serves(api.LIST)
+async def list_jobs(request: web.Request, query: api.JobsQuery) -> api.JobList:
     """List the jobs in the order in which they were created. ?namespace=, ?owner= and ?tag= select among them.
 
     If there are more jobs than `limit`, the response has `next`. Give it as `after` to get the next page. Creating or
     deleting jobs between two requests does not make the pages repeat or skip other jobs.
     """
-    node, after = node_of(request), request.query.get("after")
-    limit = query_integer(request, "limit", JOBS_LISTED, low=1, high=JOBS_LISTED_MAX)
-    offset = query_integer(request, "offset", 0)
-    filters = [request.query.get(key) for key in JOB_FILTERS]
+    state, after, limit, offset = node_of(request).state, query.after, query.limit, query.offset
+    filters = query.namespace, query.owner, query.tag
     if after is not None and not is_uid(after):
         raise BadRequest("query.after", f"{after!r:.80}: must be the `next` of the previous page")
     if after is not None and offset:
         raise BadRequest("query.offset", "cannot be combined with `after`")
-
-    async def view() -> dict[str, Any]:
-        state = node.state
-        selects = any(each is not None for each in filters)
-        uids = [job.uid for job in json_rows.chosen_jobs(state, *filters)] if selects else uids_in_order(state)
-        start = offset if after is None else place_after(uids, after)
-        found, total = [state.jobs[uid] for uid in uids[start : start + limit + 1]], len(uids)
-        page = encoded(_job_view_with_next_slot(request, job) for job in found[:limit] if job.uid in state.jobs)
-        more = {"next": found[limit - 1].uid} if len(found) > limit else {}
-        return {"jobs": await list_cooperatively(page), "total": total} | more
-
-    return await blocking_response(request, view)
+    selects = any(each is not None for each in filters)
+    uids = [job.uid for job in json_rows.chosen_jobs(state, *filters)] if selects else uids_in_order(state)
+    start = offset if after is None else place_after(uids, after)
+    found, total = [state.jobs[uid] for uid in uids[start : start + limit + 1]], len(uids)
+    views = (_job_view_with_next_slot(request, job) for job in found[:limit] if job.uid in state.jobs)
+    page: api.JobList = {"jobs": await encoded_list(views), "total": total}
+    if len(found) > limit:
+        page["next"] = found[limit - 1].uid
+    return page
 
 
-async def get_job(request: web.Request) -> web.Response:
+@serves(api.GET)
+async def get_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
     """Read a job: its definition as in jobs.toml, and its current state."""
-    node, key = node_of(request), job_key(request)
-    return await blocking_response(
-        request,
-        lambda: _job_view_in_words(request, find_job(node.state, key)),
-        headers=lambda: revision_etag(find_job(node.state, key).revision),
-    )
+    job = find_job(node_of(request).state, job_key(request))
+    return Reply(_job_view_in_words(request, job), headers=revision_etag(job.revision))
 
 
-def _job_view_in_words(request: web.Request, job: Job) -> dict[str, Any]:
+def _job_view_in_words(request: web.Request, job: Job) -> api.JobView:
     """Return the JSON of a job with `in_words`, a plain-English description of its schedule.
 
     Lists of jobs omit `in_words`, because it would double the time needed to build the JSON.
     """
-    in_words = trigger_in_words(job.definition.trigger, job.uid)
-    return _job_view_with_next_slot(request, job) | ({"in_words": in_words} if in_words else {})
+    view = _job_view_with_next_slot(request, job)
+    if in_words := trigger_in_words(job.definition.trigger, job.uid):
+        view["in_words"] = in_words
+    return view
 
 
-def _job_view_with_next_slot(request: web.Request, job: Job) -> dict[str, Any]:
+def _job_view_with_next_slot(request: web.Request, job: Job) -> api.JobView:
     """Return the JSON of a job with its next slot.
 
     For a job that runs without a leader, the state has no next slot, so this node computes it from its own clock.
@@ -143,36 +128,38 @@ def _job_view_with_next_slot(request: web.Request, job: Job) -> dict[str, Any]:
     return view
 
 
-def job_view(state: ClusterState, job: Job) -> dict[str, Any]:
+def job_view(state: ClusterState, job: Job) -> api.JobView:
     """Return the JSON of a job from the replicated state: definition, status, and the outcome of the last slot."""
-    definition = {"name": job.definition.name, "namespace": job.definition.namespace} | render_job(job.definition)
-    last = last_entry(state, job.uid)
-    return json_rows.job_view(state, job, definition) | {"last": json_rows.ledger_view(state, last) if last else None}
+    return json_rows.job_view(state, job, cast("api.JobDefinition", render_job(job.definition)))
 
 
-async def explain_job(request: web.Request) -> web.Response:
+@serves(api.EXPLAIN)
+async def explain_job(request: web.Request, _: NoQuery) -> api.Explanation:
     """Explain why a job runs or does not run, and which nodes may run it."""
     state = await fresh_state(request)
-    return json_response(explain(state, find_job(state, job_key(request))))
+    return explain(state, find_job(state, job_key(request)))
 
 
 # Routes that create, change and delete jobs.
 
 
-async def create_job(request: web.Request) -> web.Response:
+@serves(api.CREATE)
+async def create_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
     """Create a job from a definition as in jobs.toml. Fails with `conflict` if the name is taken."""
     spec = read_job(await json_body(request))
     return await _put_job(request, spec, revision=0, status=201)
 
 
-async def replace_job(request: web.Request) -> web.Response:
+@serves(api.PUT)
+async def replace_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
     """Create or replace a job. The body may repeat the name from the path."""
     spec = _read_spec(request, await json_body(request))
     exists = spec.key in node_of(request).state.job_uids
     return await _put_job(request, spec, revision=expected_revision(request), status=200 if exists else 201)
 
 
-async def patch_job(request: web.Request) -> web.Response:
+@serves(api.PATCH)
+async def patch_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
     """Change some keys of a job with a JSON merge patch (RFC 7396). null removes a key."""
     patch = await json_body(request)
     job = find_job(await fresh_state(request), job_key(request))
@@ -186,7 +173,7 @@ def _read_spec(request: web.Request, body: Any) -> JobSpec:
     namespace, _, name = key.partition("/")
     if not isinstance(body, dict):
         raise ConfigError([Problem("", "the body must be a JSON object")])
-    definition = {field: value for field, value in body.items() if field not in VIEW_FIELDS}
+    definition = {field: value for field, value in body.items() if field not in api.VIEW_FIELDS}
     spec = read_job({"name": name, "namespace": namespace} | definition)
     if spec.key != key:
         raise ConfigError([Problem("name", f"must be the name in the path, {key}, not {spec.key}")])
@@ -205,85 +192,90 @@ def _merge(target: Any, patch: Any) -> Any:
     return merged
 
 
-async def _put_job(request: web.Request, spec: JobSpec, *, revision: int | None, status: int = 200) -> web.Response:
+async def _put_job(
+    request: web.Request, spec: JobSpec, *, revision: int | None, status: int = 200
+) -> Reply[api.JobView]:
     new = spec.key not in node_of(request).state.job_uids
     await commit(request, PutJob(spec.definition, revision, spec.paused))
     state = node_of(request).state
     job = find_job(state, spec.key)
-    about = preview(state, job.definition, request.app[CLOCK].wall_ms(), job.uid, new=new)
-    about.pop("next", None)  # `job_view` already returns `next`, with another meaning
+    view, about = job_view(state, job), preview(state, job.definition, request.app[CLOCK].wall_ms(), job.uid, new=new)
+    if "in_words" in about:
+        view["in_words"] = about["in_words"]
+    if "notes" in about:
+        view["notes"] = about["notes"]
     location = {"Location": f"/v1/jobs/{quote(spec.key, safe='')}"} if status == 201 else {}
-    return json_response(job_view(state, job) | about, status=status, headers=revision_etag(job.revision) | location)
+    return Reply(view, status=status, headers=revision_etag(job.revision) | location)
 
 
-async def delete_job(request: web.Request) -> web.Response:
+@serves(api.DELETE)
+async def delete_job(request: web.Request, _: NoQuery) -> api.JobDeleted:
     """Delete a job, and cancel its live runs. For a while, its runs can still be read."""
     key = job_key(request)
     done = await commit(request, DeleteJob(key, expected_revision(request)))
-    return json_response({"deleted": key, "uid": done.value})
+    return {"deleted": key, "uid": str(done.value)}
 
 
 # Routes that run, pause, resume and fail back jobs.
 
 
-async def run_job(request: web.Request) -> web.Response:
+@serves(api.RUN)
+async def run_job(request: web.Request, body: api.RunBody) -> StartedRun:
     """Run a job now. The overlap policy applies as for any slot: the run may be skipped, with a reason.
 
     The run gets the `params` as variables, such as PEERCRON_PARAM_DAY for `day`. An HTTP job sends them as headers,
     such as Peercron-Param-Day.
     """
-    fields = await read_fields(request, "params")
-    done = await commit(request, RunJob(job_key(request), read_params(fields.values.get("params", {}))))
-    state = node_of(request).state
-    return json_response(json_rows.find_run_view(state, str(done.value)) or {"id": done.value}, status=202)
+    done = await commit(request, RunJob(job_key(request), read_params(body.params)))
+    return started_run(node_of(request).state, str(done.value))
 
 
-async def pause_job(request: web.Request) -> web.Response:
+@serves(api.PAUSE)
+async def pause_job(request: web.Request, body: api.PauseBody) -> api.JobView:
     """Pause a job: its slots are skipped. Live and queued runs continue.
 
     With a `duration`, the pause ends by itself. `why` is a note that is shown with the job.
     """
-    fields = await read_fields(request, "duration", "why")
-    for_ms, why = fields.duration_ms("duration", _NO_END), fields.text("why", "")
+    for_ms, why = millis(body.duration, _NO_END), body.why or ""
     if for_ms == 0:
-        fields.reject("duration", "must be longer than 0s; leave out `duration` to pause the job without an end", None)
-    fields.check()
+        problem = "must be longer than 0s; leave out `duration` to pause the job without an end"
+        raise ConfigError([Problem("duration", problem)])
     by = caller_of(request) if node_of(request).state.level >= PAUSED_BY_LEVEL else ""
     return await _change_job(request, PauseJob(job_key(request), max(0, for_ms), why, by))
 
 
-async def resume_job(request: web.Request) -> web.Response:
+@serves(api.RESUME)
+async def resume_job(request: web.Request, _: NoFields) -> api.JobView:
     """Resume a paused job."""
-    await read_fields(request)
     return await _change_job(request, ResumeJob(job_key(request)))
 
 
-async def fail_back(request: web.Request) -> web.Response:
+@serves(api.FAIL_BACK)
+async def fail_back(request: web.Request, _: NoFields) -> api.JobView:
     """Fail back a job in mode standby: the next run goes to the job's first eligible node."""
-    await read_fields(request)
     return await _change_job(request, FailBack(job_key(request)))
 
 
-async def _change_job(request: web.Request, command: Command) -> web.Response:
+async def _change_job(request: web.Request, command: Command) -> api.JobView:
     """Commit a command, and return the job."""
     await commit(request, command)
     state = node_of(request).state
-    return json_response(job_view(state, find_job(state, job_key(request))))
+    return job_view(state, find_job(state, job_key(request)))
 
 
 # Routes that list slots, runs and outcomes.
 
 
-async def next_slots(request: web.Request) -> web.Response:
+@serves(api.NEXT_SLOTS)
+async def next_slots(request: web.Request, query: api.NextSlotsQuery) -> api.Slots:
     """List the next slots of a job. A paused job shows the slots that it would have.
 
     `left_out` says why a slot will not run: a calendar excludes it or, in mode slice, it is too close to the end of a
     node's slice. In mode slice, `node` is the node that the slot belongs to.
     """
-    count = query_integer(request, "n", 5, low=1, high=NEXT_SLOTS_MAX)
     state = await fresh_state(request)
     job = find_job(state, job_key(request))
-    slots = _slots_after(job, max(0, query_instant_ms(request, "from", request.app[CLOCK].wall_ms())), count)
+    slots = _slots_after(job, max(0, instant_ms(query.from_, request.app[CLOCK].wall_ms())), query.n)
     trigger = job.definition.trigger
     zone = trigger.timezone if isinstance(trigger, CronTrigger) else "UTC"
     shares = state.slices[job.uid].shares if is_leaderless(job.definition) else ()
@@ -291,7 +283,7 @@ async def next_slots(request: web.Request) -> web.Response:
     skipped |= left_out(job, state.calendars, slots)
     views = []
     for slot in slots:
-        view: dict[str, Any] = {
+        view: api.Slot = {
             "slot": slot,
             "scheduled_for": json_rows.instant(slot),
             "local": _local_time(slot, zone),
@@ -301,7 +293,7 @@ async def next_slots(request: web.Request) -> web.Response:
         if job.definition.mode is Mode.SLICE:
             view["node"] = owner(state, job, slot)
         views.append(view)
-    return json_response({"job": job.key, "paused": job.paused, "timezone": zone, "next": views})
+    return {"job": job.key, "paused": job.paused, "timezone": zone, "next": views}
 
 
 def _slots_after(job: Job, after_ms: int, count: int) -> list[int]:
@@ -320,66 +312,22 @@ def _local_time(slot_ms: int, zone: str) -> str:
     return instant.isoformat(timespec="seconds")
 
 
-async def job_runs(request: web.Request) -> web.Response:
+@serves(api.LIST_RUNS)
+async def job_runs(request: web.Request, query: api.RunsOfJobQuery) -> RunList:
     """List the live runs of a job (newest first), then its ended runs (last ended first)."""
-    node, key = node_of(request), job_key(request)
-    limit = query_integer(request, "limit", 100, low=1, high=1_000)
-
-    def view() -> dict[str, Any]:
-        state = node.state
-        runs = runs_of(state, find_job(state, key).uid)
-        return {"runs": [json_rows.run_view(state, run) for run in islice(runs, limit)]}
-
-    return await blocking_response(request, view)
+    state = node_of(request).state
+    runs = runs_of(state, find_job(state, job_key(request)).uid)
+    return {"runs": [json_rows.run_view(state, run) for run in islice(runs, query.limit)]}
 
 
-async def job_ledger(request: web.Request) -> web.Response:
+@serves(api.READ_LEDGER)
+async def job_ledger(request: web.Request, query: api.LedgerQuery) -> api.Ledger:
     """Read the outcomes of the job's slots between `from` and `to` (both inclusive), the oldest outcome first.
 
     ?last=N returns only the newest N of them.
     """
-    node, key = node_of(request), job_key(request)
-    from_ms, to_ms = query_instant_ms(request, "from", 0), query_instant_ms(request, "to", 2**62)
-    limit = query_integer(request, "limit", LEDGER_KEPT_PER_JOB, low=1)
-    last = query_integer(request, "last", LEDGER_KEPT_PER_JOB, low=1, high=LEDGER_KEPT_PER_JOB)
-
-    def view() -> dict[str, Any]:
-        state = node.state
-        job = find_job(state, key)
-        entries = (entry for entry in entries_of(state, job.uid) if from_ms <= entry.slot_ms <= to_ms)
-        newest = deque(entries, maxlen=last)
-        return {"job": job.key, "ledger": [json_rows.ledger_view(state, entry) for entry in islice(newest, limit)]}
-
-    return await blocking_response(request, view)
-
-
-async def list_slices(request: web.Request) -> web.Response:
-    """Show this node's slots of jobs in mode slice.
-
-    The response has each job's next slot, the slots that run now, and outcomes that the node has not reported yet.
-    Only jobs with `on_absent` = skip are listed, because the nodes run them without a leader. ?job= selects one.
-    """
-    slices, job_name = node_of(request).slices(), request.query.get("job")
-    if job_name is not None:
-        slices["jobs"] = [job for job in slices["jobs"] if job["job"] == with_namespace(job_name)]
-    return json_response(slices)
-
-
-_LIST = BLOCKING_PARAMETERS | {"limit"}
-ROUTES = (
-    Route("GET", "/v1/jobs", list_jobs, Scope.READ, _LIST | {"after", "offset", *JOB_FILTERS}),
-    Route("POST", "/v1/jobs", create_job, Scope.JOBS),
-    Route("GET", JOB, get_job, Scope.READ, BLOCKING_PARAMETERS),
-    Route("PUT", JOB, replace_job, Scope.JOBS),
-    Route("PATCH", JOB, patch_job, Scope.JOBS),
-    Route("DELETE", JOB, delete_job, Scope.JOBS),
-    Route("POST", f"{JOB}:run", run_job, Scope.RUN),
-    Route("POST", f"{JOB}:pause", pause_job, Scope.RUN),
-    Route("POST", f"{JOB}:resume", resume_job, Scope.RUN),
-    Route("POST", f"{JOB}:failback", fail_back, Scope.RUN),
-    Route("GET", f"{JOB}/next", next_slots, Scope.READ, READ_PARAMETERS | {"n", "from"}),
-    Route("GET", f"{JOB}/runs", job_runs, Scope.READ, _LIST),
-    Route("GET", f"{JOB}/ledger", job_ledger, Scope.READ, _LIST | {"from", "to", "last"}),
-    Route("GET", f"{JOB}/explain", explain_job, Scope.READ, READ_PARAMETERS),
-    Route("GET", "/v1/slices", list_slices, Scope.READ, READ_PARAMETERS | {"job"}),
-)
+    state, from_ms, to_ms = node_of(request).state, instant_ms(query.from_), instant_ms(query.to, 2**62)
+    job = find_job(state, job_key(request))
+    entries = (entry for entry in entries_of(state, job.uid) if from_ms <= entry.slot_ms <= to_ms)
+    newest = deque(entries, maxlen=query.last)
+    return {"job": job.key, "ledger": [json_rows.ledger_view(state, entry) for entry in islice(newest, query.limit)]}

@@ -8,26 +8,24 @@ from typing import Any
 
 from aiohttp import web
 
+from peercron.api import jobs_toml as api
+from peercron.api.jobs_toml import TOML
 from peercron.core.apply.jobs import refusal_of_file
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import StageJobs
 from peercron.core.feature_level import SINCE, objection
 from peercron.core.model.jobs import Job
-from peercron.core.model.tokens import Scope
 from peercron.core.reasons import words
 from peercron.core.views import json_rows
 from peercron.doctor.job_preview import PREVIEWS_MAX, preview
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.http.body_fields import json_body
+from peercron.http.endpoints import serves, serves_response
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK
 from peercron.http.jobs_toml_commit import commit_job_file
 from peercron.http.request_parameters import (
-    JOB_FILTERS,
-    READ_PARAMETERS,
-    Route,
     fresh_state,
-    query_flag,
     with_namespace,
 )
 from peercron.http.response import encoded, json_response
@@ -39,66 +37,63 @@ from peercron.jobspec.render import render_head, render_job
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
 from peercron.text.decoding import TextError, decode_text
 
-TOML = "application/toml"
 #: Largest job file. The usual limit for bodies, `app.BODY_BYTES_MAX`, is lower.
 FILE_BYTES_MAX = 32 * 1024 * 1024
 
 
-async def plan(request: web.Request) -> web.Response:
+@serves(api.PLAN)
+async def plan(request: web.Request, query: api.PruneQuery) -> api.Plan:
     """Show what `apply` would do with the same body, without changing anything. Reports the same errors as `apply`."""
     request = request.clone(client_max_size=FILE_BYTES_MAX)
-    document, prune = await _read_document(request)
+    document, prune = await _read_document(request, query.prune), query.prune
     state, command = await fresh_state(request), apply_command(document, prune)
     # `_read_document` has checked the definitions by the rules of this release. If the cluster runs at an older feature
     # level, other rules apply, so `refusal_of_file` must check the definitions again.
     refused = refusal_of_file(state, command, checked=state.level >= SINCE[StageJobs])
     if detail := refused.detail if refused is not None else objection(state, command):
         raise Refused(refused.code.value if refused is not None else "unsupported", words(detail))
-    return json_response({"changes": await _changes(request, state, document, prune)})
+    return {"changes": await _changes(request, state, document, prune)}
 
 
-async def apply(request: web.Request) -> web.Response:
+@serves(api.APPLY)
+async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     """Create or update the jobs of a file atomically. ?prune=1 also deletes the other jobs of the file's owner."""
     request = request.clone(client_max_size=FILE_BYTES_MAX)
-    document, prune = await _read_document(request)
+    document, prune = await _read_document(request, query.prune), query.prune
     changes = await _changes(request, await fresh_state(request), document, prune)
     done = await commit_job_file(request, apply_command(document, prune))
-    return json_response({"changed": done.value, "changes": changes})
+    return {"changed": int(done.value or 0), "changes": changes}
 
 
-async def export(request: web.Request) -> web.Response:
+@serves_response(api.EXPORT)
+async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
     """Export all jobs as one file. If this file is applied again, nothing changes.
 
     ?name= selects one job. ?namespace=, ?owner= and ?tag= select among the jobs. ?format=toml returns TOML instead of
     JSON.
     """
     state = await fresh_state(request)
-    if "name" in request.query:
-        jobs = [find_job(state, with_namespace(request.query["name"]))]
+    if query.name is not None:
+        jobs = [find_job(state, with_namespace(query.name))]
     else:
-        jobs = json_rows.chosen_jobs(state, *[request.query.get(key) for key in JOB_FILTERS])
+        jobs = json_rows.chosen_jobs(state, query.namespace, query.owner, query.tag)
     head = render_head(await list_cooperatively(job.definition for job in jobs))
     tables = (render_job(job.definition, paused=job.paused, owner=head.get("owner", "")) for job in jobs)
-    match request.query.get("format", "toml" if TOML in request.headers.get("Accept", "") else "json"):
-        case "json":
-            return json_response(head | {"jobs": await list_cooperatively(encoded(tables))})
-        case "toml":
-            texts = await list_cooperatively(to_toml({"jobs": [table]}) for table in tables)
-            return web.Response(text="".join([to_toml(head), *texts]), content_type=TOML, charset="utf-8")
-        case other:
-            raise BadRequest("query.format", f"{other!r}: must be json or toml")
+    if query.format == "toml" or ("format" not in request.query and TOML in request.headers.get("Accept", "")):
+        texts = await list_cooperatively(to_toml({"jobs": [table]}) for table in tables)
+        return web.Response(text="".join([to_toml(head), *texts]), content_type=TOML, charset="utf-8")
+    return json_response(head | {"jobs": await list_cooperatively(encoded(tables))})
 
 
-async def _read_document(request: web.Request) -> tuple[JobsDocument, bool]:
-    """Return the job file in the body, and whether to prune."""
+async def _read_document(request: web.Request, prune: bool) -> JobsDocument:
+    """Return the job file in the body."""
     document = await _read_cooperatively(await _body(request))
-    prune = query_flag(request, "prune")
     if prune and not document.owner:
         # Without an owner, pruning would delete jobs that other people created by hand.
         raise ConfigError(
             [Problem("owner", "required with prune, which deletes the jobs of this owner that are not in the file")]
         )
-    return document, prune
+    return document
 
 
 async def _read_cooperatively(body: object) -> JobsDocument:
@@ -124,30 +119,29 @@ async def _body(request: web.Request) -> Any:
         raise BadRequest("body", f"is not TOML: {error}") from None
 
 
-async def _changes(
-    request: web.Request, state: ClusterState, document: JobsDocument, prune: bool
-) -> list[dict[str, Any]]:
+async def _changes(request: web.Request, state: ClusterState, document: JobsDocument, prune: bool) -> list[api.Change]:
     """Return how the file changes each job. The first PREVIEWS_MAX new or changed jobs also get a schedule preview."""
     changes = await list_cooperatively(_differences(state, document, prune))
     specs, now_ms = {spec.key: spec.definition for spec in document.specs}, request.app[CLOCK].wall_ms()
     changed = [change for change in changes if change["action"] in ("create", "update")]
     async for change in iterate_cooperatively(changed[:PREVIEWS_MAX]):
         uid = state.job_uids.get(change["job"], "")
-        change.update(preview(state, specs[change["job"]], now_ms, uid, new=not uid))
+        previewed: api.Preview = change
+        previewed.update(preview(state, specs[change["job"]], now_ms, uid, new=not uid))
     return changes
 
 
-def _differences(state: ClusterState, document: JobsDocument, prune: bool) -> Iterator[dict[str, Any]]:
+def _differences(state: ClusterState, document: JobsDocument, prune: bool) -> Iterator[api.Change]:
     specs = {spec.key: spec for spec in document.specs}
     for key, spec in specs.items():
         uid = state.job_uids.get(key)
-        yield {"job": key} | (_difference(state.jobs[uid], spec) if uid is not None else {"action": "create"})
+        yield _difference(state.jobs[uid], spec) if uid is not None else {"job": key, "action": "create"}
     for job in tuple(state.jobs.values()) if prune else ():
         if job.definition.owner == document.owner and job.key not in specs:
             yield {"job": job.key, "action": "delete"}
 
 
-def _difference(job: Job, spec: JobSpec) -> dict[str, Any]:
+def _difference(job: Job, spec: JobSpec) -> api.Change:
     """Return how `spec` changes an existing job: the action, and the old and new value of each changed key.
 
     A value is None if the key is missing.
@@ -155,12 +149,7 @@ def _difference(job: Job, spec: JobSpec) -> dict[str, Any]:
     paused = job.paused if spec.paused is None else spec.paused
     before, after = render_job(job.definition, paused=job.paused), render_job(spec.definition, paused=paused)
     keys = sorted(key for key in before | after if before.get(key) != after.get(key))
-    fields = {key: [before.get(key), after.get(key)] for key in keys}
-    return {"action": "update", "fields": fields} if fields else {"action": "unchanged"}
-
-
-ROUTES = (
-    Route("POST", "/v1/plan", plan, Scope.READ, READ_PARAMETERS | {"prune"}),
-    Route("POST", "/v1/apply", apply, Scope.JOBS, READ_PARAMETERS | {"prune"}),
-    Route("GET", "/v1/export", export, Scope.READ, READ_PARAMETERS | {"format", "name", *JOB_FILTERS}),
-)
+    fields = {key: (before.get(key), after.get(key)) for key in keys}
+    return (
+        {"job": spec.key, "action": "update", "fields": fields} if fields else {"job": spec.key, "action": "unchanged"}
+    )

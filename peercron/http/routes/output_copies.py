@@ -6,18 +6,19 @@ import asyncio
 
 from aiohttp import web
 
-from peercron.core.model.tokens import Scope
+from peercron.api import runs as api
+from peercron.api.endpoint import NoQuery
 from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX
+from peercron.http.endpoints import serves
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import OUTPUT_COPIES
-from peercron.http.request_parameters import Route
-from peercron.http.response import json_response
 
 #: A compressed output can be a little longer than the output itself.
 BODY_BYTES_MAX = OUTPUT_FILE_BYTES_MAX + OUTPUT_FILE_BYTES_MAX // 100
 
 
-async def put_output(request: web.Request) -> web.Response:
+@serves(api.KEEP_OUTPUT)
+async def put_output(request: web.Request, _: NoQuery) -> api.OutputKept:
     """Keep a copy of a run's output, in case the run's node is lost. The body is the output, compressed with gzip."""
     data = bytearray()
     async for chunk in request.content.iter_any():
@@ -28,7 +29,4 @@ async def put_output(request: web.Request) -> web.Response:
         await asyncio.to_thread(request.app[OUTPUT_COPIES].add, request.match_info["name"], bytes(data))
     except ValueError as error:
         raise BadRequest("body", str(error)) from None
-    return json_response({"bytes": len(data)})
-
-
-ROUTES = (Route("PUT", "/v1/outputs/{name}", put_output, Scope.ADMIN),)
+    return {"bytes": len(data)}

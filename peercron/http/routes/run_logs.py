@@ -15,6 +15,7 @@ from urllib.parse import quote
 import aiohttp
 from aiohttp import web
 
+from peercron.api import runs as api
 from peercron.background.outgoing_session import url_of
 from peercron.background.output_sender import keepers
 from peercron.core.cluster_state import ClusterState
@@ -28,8 +29,9 @@ from peercron.execution.output import split_tail
 from peercron.execution.output_copies import SUFFIX, archive_path
 from peercron.http.auth import authorize_again
 from peercron.http.disconnects import is_disconnected
+from peercron.http.endpoints import serves_response
 from peercron.http.interfaces import CERTIFICATES, OUTPUT_COPIES, PEERS, node_of
-from peercron.http.request_parameters import READ_PARAMETERS, fresh_state, query_flag, query_integer
+from peercron.http.request_parameters import fresh_state
 from peercron.net.tls.handshake_errors import reason_of, tls_errors
 from peercron.node.history_queries import find_old_run
 from peercron.node.port import NodePort
@@ -37,7 +39,6 @@ from peercron.units import counted
 
 log = logging.getLogger(__name__)
 
-LOG_PARAMETERS = READ_PARAMETERS | {"follow", "attempt", "offset"}
 #: Request header of a forwarded request. A node that receives it does not forward the request again.
 FORWARDED = "Peercron-Forwarded"
 #: Response header that says where the text comes from: from the "file", or from the "tail" in the replicated state.
@@ -68,19 +69,20 @@ class Missing(NamedTuple):
     elsewhere: bool
 
 
-async def run_log(request: web.Request) -> web.StreamResponse:
+@serves_response(api.READ_LOG)
+async def run_log(request: web.Request, query: api.LogQuery) -> web.StreamResponse:
     """Read the output of a run as text. ?attempt=n selects an attempt; the default is the newest one.
 
     With ?follow=1 the response continues until the attempt ends. If only the end of the output is left, the first line
     says how much is missing, and why.
     """
     node = node_of(request)
-    offset, follow = query_integer(request, "offset", 0), query_flag(request, "follow")
+    offset, follow = query.offset, query.follow
     state = await fresh_state(request)
     run = find_run(state, request.match_info["id"])
     if run is None:
-        return await _send_old_log(request, node, offset)
-    attempt = await _find_attempt(request, node, run)
+        return await _send_old_log(request, node, query)
+    attempt = await _find_attempt(request, node, run, query)
     if attempt is None:
         return await _send(request, _one_chunk(""), "tail")
     try:
@@ -97,9 +99,9 @@ async def run_log(request: web.Request) -> web.StreamResponse:
     return await _send(request, _read_output(request, run, attempt, missing, offset=offset, follow=follow), "file")
 
 
-async def _send_old_log(request: web.Request, node: NodePort, offset: int) -> web.StreamResponse:
+async def _send_old_log(request: web.Request, node: NodePort, query: api.LogQuery) -> web.StreamResponse:
     """Send the output of an old run that exists only in the history, from a local file or else from another node."""
-    run_id, number = request.match_info["id"], query_integer(request, "attempt", 0)
+    run_id, number = request.match_info["id"], query.attempt
     row = await find_old_run(node, run_id)
     if row is None:
         raise RunNotFound(run_id)
@@ -107,7 +109,7 @@ async def _send_old_log(request: web.Request, node: NodePort, offset: int) -> we
         raise Refused("not_found", f"run {run_id} is old: only its last attempt, number {row.attempts}, is still known")
     path = _output_path(request, run_of_row(row), row.token)
     if path is not None:
-        return await _send(request, _read_file(path, offset), "file")
+        return await _send(request, _read_file(path, query.offset), "file")
     others = [member for member in node.state.members.values() if member.open and member.info.name != node.name]
     others.sort(key=lambda member: member.info.name not in row.nodes.split(","))
     for member in () if FORWARDED in request.headers else others:
@@ -145,15 +147,13 @@ def _marked_tail(attempt: Attempt, missing: Missing) -> str:
     return text
 
 
-async def _find_attempt(request: web.Request, node: NodePort, run: Run) -> Attempt | None:
+async def _find_attempt(request: web.Request, node: NodePort, run: Run, query: api.LogQuery) -> Attempt | None:
     """Return the requested attempt. Return None if the run has no attempt.
 
     With ?follow=1, wait for the first attempt if the run has not started yet.
     """
-    number = query_integer(request, "attempt", 0)
-    while (
-        not run.attempts and run.finished_ms is None and query_flag(request, "follow") and not is_disconnected(request)
-    ):
+    number = query.attempt
+    while not run.attempts and run.finished_ms is None and query.follow and not is_disconnected(request):
         await node.wait_changed(node.state.index, FOLLOW_INTERVAL_S)
         found = find_run(node.state, run.id)
         if found is None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
 
+from peercron.api import slice_mode as api
 from peercron.core.limits import SLICE_SLOTS_SEARCHED_MAX
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.reasons import words
@@ -20,7 +20,7 @@ def job_view(
     running: Iterable[int],
     unreported: Iterable[SliceEntry],
     slots_max: int = SLICE_SLOTS_SEARCHED_MAX,
-) -> dict[str, Any]:
+) -> api.SliceJob:
     """Return the view of one job.
 
     Args:
@@ -44,7 +44,7 @@ def job_view(
     }
 
 
-def _entry_view(entry: SliceEntry) -> dict[str, Any]:
+def _entry_view(entry: SliceEntry) -> api.SliceEntry:
     return {
         "slot": entry.slot_ms,
         "scheduled_for": instant(entry.slot_ms),

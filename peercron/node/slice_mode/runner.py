@@ -10,8 +10,9 @@ import asyncio
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
+from peercron.api.slice_mode import SliceJob
 from peercron.clock import Clock
 from peercron.core.limits import GAP_SLOTS_MAX, SLICE_SLOTS_SEARCHED_MAX
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
@@ -208,9 +209,9 @@ class SliceRunner:
         """
         return self._problem if self._journal.plans else ""
 
-    def view(self) -> list[dict[str, Any]]:
+    def view(self) -> list[SliceJob]:
         """Return for each job in mode slice: its next slot here, the running slots, and the unreported results."""
-        now_ms, jobs = self._clock.wall_ms(), list[dict[str, Any]]()
+        now_ms, jobs = self._clock.wall_ms(), list[SliceJob]()
         slots_max = max(SLOTS_PER_SEARCH, SLICE_SLOTS_SEARCHED_MAX // max(1, len(self._journal.plans)))
         for uid, plan in self._journal.plans.items():
             running = [live.slot_ms for live in self._running.values() if live.uid == uid]

@@ -550,3 +550,12 @@ def test_all_pages_are_read_from_a_node_of_release_0_2_0() -> None:
             return {"jobs": rows[offset : offset + 2], "total": 5}
 
     assert [len(page) for page in pages(OldNode(), "/v1/jobs", "jobs")] == [2, 2, 1]
+
+
+def test_changed_jobs_are_printed_as_json(shell: Shell) -> None:
+    for name in "ab":
+        shell.ok("job", "add", name, "--mode", "standby", "--node", "n1", "--shell", "true")
+    assert [(job["name"], job["paused"]) for job in shell.json("job", "pause", "a", "b")] == [("a", True), ("b", True)]
+    assert [job["paused"] for job in shell.json("job", "resume", "a", "b")] == [False, False]
+    assert shell.json("job", "failback", "a")["incumbent"] == "n1"
+    assert {job["deleted"] for job in shell.json("job", "rm", "a", "b")} == {"default/a", "default/b"}

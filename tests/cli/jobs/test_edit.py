@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import tempfile
 from pathlib import Path
 
@@ -78,3 +79,9 @@ def test_jobs_are_listed_by_state_and_in_order(hello: Shell) -> None:
     assert names == {"failing": ["abc"], "paused": ["hello"]}
     assert hello.ok("job", "list", "--sort", "name", "-o", "name").split() == ["abc", "hello"]
     assert hello.ok("job", "list", "--namespace", "ops", "-o", "name") == ""
+
+
+@pytest.mark.parametrize(("command", "action"), [("s/5m/10m/", "update"), ("s/5m/5m/", "unchanged")])
+def test_an_edit_is_printed_as_json(hello: Shell, tmp_path: Path, command: str, action: str) -> None:
+    done = hello("job", "edit", "hello", "--yes", "-o", "json", EDITOR=editor(tmp_path, command))
+    assert [change["action"] for change in json.loads(done.stdout)] == [action]

@@ -1,19 +1,16 @@
 """Runs: the work for one slot of a job, its attempts, and its outcome."""
 
-from __future__ import annotations
+from typing import Any, Final, NotRequired, TypedDict, final
 
-from typing import Any, Final
-
-from msgspec import UNSET, UnsetType
-
-from peercron.api.field_types import Count, Instant, JsonObject, Key, Number
+from peercron.api.endpoint import ANYTHING, TEXT, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
+from peercron.api.field_types import Count, Instant, JsonObject, Key, Number, Query, ValueOf
+from peercron.api.parameters import After, Limit, OnlyJob
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
-from peercron.http.openapi.operation import ANYTHING, TEXT, Content, Operation, optional
-from peercron.http.openapi.parameters import flag, integer, text
+from peercron.core.model.tokens import Scope
 
 
-class AttemptView(JsonObject):
+class AttemptView(TypedDict):
     """An attempt: one try of a run on one node.
 
     n: number of the attempt; the first is 1
@@ -31,7 +28,7 @@ class AttemptView(JsonObject):
     n: Number
     node: str
     token: Number
-    state: AttemptState
+    state: ValueOf[AttemptState]
     assigned_at: Instant
     started_at: Instant | None
     finished_at: Instant | None
@@ -45,7 +42,7 @@ class AttemptView(JsonObject):
     peak_bytes: Count | None
 
 
-class ShardView(JsonObject):
+class ShardView(TypedDict):
     """A shard: the part of a run that one node does, if several nodes share the run.
 
     n: number of the shard; the first is 0
@@ -56,13 +53,13 @@ class ShardView(JsonObject):
     id: str
     n: Count
     node: str
-    state: RunState
+    state: ValueOf[RunState]
     reason: str
     reason_code: str
     attempt: AttemptView | None
 
 
-class PayloadView(JsonObject):
+class PayloadView(TypedDict):
     """The body of the webhook call that started a run.
 
     bytes: its size
@@ -75,13 +72,13 @@ class PayloadView(JsonObject):
 
     bytes: Count
     kept: bool
-    left_out: list[str] | UnsetType = UNSET
-    type: str | UnsetType = UNSET
-    event: str | UnsetType = UNSET
-    event_id: str | UnsetType = UNSET
+    left_out: NotRequired[list[str]]
+    type: NotRequired[str]
+    event: NotRequired[str]
+    event_id: NotRequired[str]
 
 
-class RunView(JsonObject):
+class RunView(TypedDict):
     """A run: the work for one slot of a job.
 
     id: job-uid/slot; if no schedule started the run, a name like m17 replaces the slot in the id
@@ -108,7 +105,7 @@ class RunView(JsonObject):
     slot: int
     scheduled_for: Instant
     manual: bool
-    state: RunState
+    state: ValueOf[RunState]
     params: dict[str, str]
     reason: str
     reason_code: str
@@ -118,34 +115,35 @@ class RunView(JsonObject):
     not_before: Instant | None
     finished_at: Instant | None
     checkpoint_bytes: Count
-    mode: Mode | None
+    mode: ValueOf[Mode] | None
     attempts: list[AttemptView]
     output_tail: str
     flow: str
-    queue: Key | UnsetType = UNSET
-    item: Number | UnsetType | None = UNSET
-    payload: PayloadView | UnsetType = UNSET
-    parent: str | UnsetType = UNSET
-    shard: Count | UnsetType = UNSET
-    shards: list[ShardView] | UnsetType = UNSET
-    asked: list[str] | UnsetType = UNSET
-    barrier_opened_at: Instant | UnsetType | None = UNSET
+    queue: NotRequired[Key]
+    item: NotRequired[Number | None]
+    payload: NotRequired[PayloadView]
+    parent: NotRequired[str]
+    shard: NotRequired[Count]
+    shards: NotRequired[list[ShardView]]
+    asked: NotRequired[list[str]]
+    barrier_opened_at: NotRequired[Instant | None]
 
 
-class RunId(JsonObject):
+@final
+class RunId(TypedDict):
     """The id of a run that the cluster no longer keeps."""
 
     id: str
 
 
-class RunList(JsonObject):
+class RunList(TypedDict):
     """Runs, the newest first.
 
     next: to get the next page, send this text as `after`; left out on the last page
     """
 
     runs: list[RunView]
-    next: str | UnsetType = UNSET
+    next: NotRequired[str]
 
 
 class RunRetryBody(JsonObject):
@@ -168,7 +166,7 @@ class CheckpointBody(JsonObject):
     data: Any
 
 
-class CheckpointTaken(JsonObject):
+class CheckpointTaken(TypedDict):
     """A checkpoint that was saved.
 
     run: id of the run or shard whose attempt saved the checkpoint
@@ -178,7 +176,7 @@ class CheckpointTaken(JsonObject):
     token: Number
 
 
-class OutputKept(JsonObject):
+class OutputKept(TypedDict):
     """The copy of a run's output that this node has stored, in case the run's node is lost.
 
     bytes: size of the copy, which is compressed
@@ -187,40 +185,70 @@ class OutputKept(JsonObject):
     bytes: Count
 
 
+class RunsQuery(Query):
+    """Which runs are listed.
+
+    state: only runs in this state
+    limit: maximum number of runs
+    """
+
+    job: OnlyJob | None = None
+    state: RunState | None = None
+    after: After | None = None
+    limit: Limit = 100
+
+
+class LogQuery(Query):
+    """Which part of a run's output is read.
+
+    follow: continue until the attempt ends
+    attempt: number of the attempt; 0: the newest
+    offset: number of bytes to skip
+    """
+
+    offset: int = 0
+    follow: bool = False
+    attempt: int = 0
+
+
 #: The response to a request that starts a run. It is a RunId if the cluster no longer keeps the run, for example after
 #: the client has repeated an old request.
-ASKED: Final = (RunView, RunId)
-_RUN = "/v1/runs/{id}"
+StartedRun = RunView | RunId
+_RUN: Final = "/v1/runs/{id:[^:]+}"
 #: Old runs are looked up in the node's history. This is the HTTP status if the history cannot be read.
-_UNREADABLE: Final = frozenset({409})
-OPERATIONS: Final = {
-    "GET /v1/runs": Operation(
-        "listRuns",
-        {200: RunList},
-        parameters={
-            "state": text("only runs in this state", enum=[state.value for state in RunState]),
-            "limit": integer("maximum number of runs", low=1, high=1_000, default=100),
-        },
-    ),
-    f"GET {_RUN}": Operation("getRun", {200: RunView}, extra_errors=_UNREADABLE),
-    f"GET {_RUN}/log": Operation(
-        "readRunLog",
-        {200: Content(kinds={"text/plain": TEXT}, headers=("Peercron-Log",))},
-        parameters={
-            "follow": flag("continue until the attempt ends"),
-            "attempt": integer("number of the attempt; 0: the newest", default=0),
-            "offset": integer("number of bytes to skip", default=0),
-        },
-        extra_errors=_UNREADABLE,
-    ),
-    "PUT /v1/outputs/{name}": Operation(
-        "keepOutput",
-        {200: OutputKept},
-        body=Content(kinds={"application/gzip": ANYTHING}),
-        extra_errors=frozenset({413}),
-    ),
-    f"GET {_RUN}/payload": Operation("readRunPayload", {200: Content(kinds={"application/octet-stream": ANYTHING})}),
-    f"POST {_RUN}:cancel": Operation("cancelRun", {202: RunView}),
-    f"POST {_RUN}:retry": Operation("retryRun", {202: RunView}, body=optional(RunRetryBody)),
-    f"POST {_RUN}:checkpoint": Operation("saveCheckpoint", {200: CheckpointTaken}, body=CheckpointBody, of_run=True),
-}
+_UNREADABLE: Final = (409,)
+
+LIST: Final = Endpoint[RunsQuery, RunList]("listRuns", "GET", "/v1/runs", Scope.READ, reads=Reads.BLOCKING)
+GET: Final = Endpoint[NoQuery, RunView](
+    "getRun", "GET", _RUN, Scope.READ, reads=Reads.BLOCKING, extra_errors=_UNREADABLE
+)
+READ_LOG: Final = Endpoint[LogQuery, NotJson](
+    "readRunLog",
+    "GET",
+    f"{_RUN}/log",
+    Scope.READ,
+    reads=Reads.ONCE,
+    responses={200: Content(kinds={"text/plain": TEXT}, headers=("Peercron-Log",))},
+    extra_errors=_UNREADABLE,
+)
+KEEP_OUTPUT: Final = Endpoint[NoQuery, OutputKept](
+    "keepOutput",
+    "PUT",
+    "/v1/outputs/{name}",
+    Scope.ADMIN,
+    body=Content(kinds={"application/gzip": ANYTHING}),
+    extra_errors=(413,),
+)
+READ_PAYLOAD: Final = Endpoint[NoQuery, NotJson](
+    "readRunPayload",
+    "GET",
+    f"{_RUN}/payload",
+    Scope.READ,
+    reads=Reads.ONCE,
+    responses={200: Content(kinds={"application/octet-stream": ANYTHING})},
+)
+CANCEL: Final = Endpoint[NoFields, RunView]("cancelRun", "POST", f"{_RUN}:cancel", Scope.RUN, status=202)
+RETRY: Final = Endpoint[RunRetryBody, RunView]("retryRun", "POST", f"{_RUN}:retry", Scope.RUN, status=202)
+SAVE_CHECKPOINT: Final = Endpoint[NoQuery, CheckpointTaken](
+    "saveCheckpoint", "POST", f"{_RUN}:checkpoint", None, body=Content(CheckpointBody), of_run=True
+)

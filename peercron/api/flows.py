@@ -1,19 +1,18 @@
 """Flows. A flow is a run with all runs that follow from it through `after`."""
 
-from __future__ import annotations
-
-from typing import Any, Final
+from typing import Annotated, Final, NotRequired, TypedDict
 
 import msgspec
-from msgspec import UNSET, UnsetType
+from msgspec import Meta
 
-from peercron.api.field_types import Count, Instant, JsonObject, Key
-from peercron.core.views.flows import FlowState, StepState
-from peercron.http.openapi.operation import Operation, optional
-from peercron.http.openapi.parameters import INSTANT, integer, text
+from peercron.api.endpoint import Content, Endpoint, NoFields, NoQuery, Reads
+from peercron.api.field_types import AnyJson, Count, Instant, JsonObject, Key, Query, ValueOf
+from peercron.api.parameters import After, Limit, QueryInstant, text
+from peercron.core.model.flow_states import FlowState, StepState
+from peercron.core.model.tokens import Scope
 
 
-class StepView(JsonObject):
+class StepView(TypedDict):
     """A step of a flow: the newest run of a job in the flow, or why the job did not run.
 
     reason: why the step is waiting, or the reason for its outcome
@@ -28,7 +27,7 @@ class StepView(JsonObject):
     """
 
     job: Key
-    state: StepState
+    state: ValueOf[StepState]
     reason: str
     reason_code: str
     run: str | None
@@ -37,11 +36,11 @@ class StepView(JsonObject):
     duration_ms: Count | None
     nodes: list[str]
     attempts: Count
-    result: dict[str, Any] | None
+    result: dict[str, AnyJson] | None
     after: list[Key]
 
 
-class FlowView(JsonObject):
+class FlowView(TypedDict):
     """A flow: a run, and the runs of all jobs that come `after` its job.
 
     id: id of its first run
@@ -63,7 +62,7 @@ class FlowView(JsonObject):
     slot: int
     scheduled_for: Instant
     timezone: str
-    state: FlowState
+    state: ValueOf[FlowState]
     reason: str
     params: dict[str, str]
     created_at: Instant
@@ -75,20 +74,20 @@ class FlowView(JsonObject):
     retry: list[Key]
 
 
-class FlowId(JsonObject):
+class FlowId(TypedDict):
     """The id of a flow that no longer exists: its job was deleted, and this request has ended the flow."""
 
     id: str
 
 
-class FlowList(JsonObject):
+class FlowList(TypedDict):
     """Flows, the newest first.
 
     next: to get the next page, send this text as `after`; left out on the last page
     """
 
     flows: list[FlowView]
-    next: str | UnsetType = UNSET
+    next: NotRequired[str]
 
 
 class FlowRetryBody(JsonObject):
@@ -102,7 +101,7 @@ class FlowRetryBody(JsonObject):
     dry_run: bool = False
 
 
-class RetriedSteps(JsonObject):
+class RetriedSteps(TypedDict):
     """The effect that a retry would have.
 
     again: steps that would run again
@@ -114,24 +113,37 @@ class RetriedSteps(JsonObject):
     kept: list[Key]
 
 
+class FlowsQuery(Query):
+    """Which flows are listed.
+
+    job: only flows in which this job takes part: its name in namespace default, or namespace/name
+    state: only flows in these states, separated by commas
+    since: only flows that were live at this instant or later
+    limit: maximum number of flows
+    """
+
+    job: str | None = None
+    after: After | None = None
+    limit: Limit = 100
+    state: Annotated[str, Meta(examples=["failed,cancelled"])] = ""
+    since: QueryInstant | None = None
+
+
 #: The response to a change of a flow. It is a FlowId if the flow was dropped because its job had been deleted.
-_CHANGED: Final = (FlowView, FlowId)
-_FLOW = "/v1/flows/{id}"
+ChangedFlow = FlowView | FlowId
+_FLOW: Final = "/v1/flows/{id:[^:]+}"
 _ID: Final = {"id": text("id of a flow; its slash may be sent as / or as %2F", minLength=1)}
-OPERATIONS: Final = {
-    "GET /v1/flows": Operation(
-        "listFlows",
-        {200: FlowList},
-        parameters={
-            "job": text("only flows in which this job takes part: its name in namespace default, or namespace/name"),
-            "state": text("only flows in these states, separated by commas", examples=["failed,cancelled"]),
-            "since": INSTANT | {"description": "only flows that were live at this instant or later"},
-            "limit": integer("maximum number of flows", low=1, high=1_000, default=100),
-        },
-    ),
-    f"GET {_FLOW}": Operation("getFlow", {200: FlowView}, parameters=_ID),
-    f"POST {_FLOW}:retry": Operation(
-        "retryFlow", {200: RetriedSteps, 202: _CHANGED}, body=optional(FlowRetryBody), parameters=_ID
-    ),
-    f"POST {_FLOW}:cancel": Operation("cancelFlow", {202: _CHANGED}, parameters=_ID),
-}
+
+LIST: Final = Endpoint[FlowsQuery, FlowList]("listFlows", "GET", "/v1/flows", Scope.READ, reads=Reads.BLOCKING)
+GET: Final = Endpoint[NoQuery, FlowView]("getFlow", "GET", _FLOW, Scope.READ, reads=Reads.BLOCKING, path_parameters=_ID)
+RETRY: Final = Endpoint[FlowRetryBody, RetriedSteps | ChangedFlow](
+    "retryFlow",
+    "POST",
+    f"{_FLOW}:retry",
+    Scope.RUN,
+    responses={200: Content(RetriedSteps), 202: Content(ChangedFlow)},
+    path_parameters=_ID,
+)
+CANCEL: Final = Endpoint[NoFields, ChangedFlow](
+    "cancelFlow", "POST", f"{_FLOW}:cancel", Scope.RUN, status=202, path_parameters=_ID
+)

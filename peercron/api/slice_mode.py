@@ -1,34 +1,31 @@
 """Mode slice: the slots that one node runs without the leader."""
 
-from __future__ import annotations
+from typing import TypedDict
 
-from typing import Final
-
-from peercron.api.field_types import Instant, JsonObject, Key
+from peercron.api.field_types import Instant, Key, ValueOf
 from peercron.core.model.runs import RunState
-from peercron.http.openapi.operation import Operation
 
 
-class SliceSlot(JsonObject):
+class SliceSlot(TypedDict):
     """A slot that runs on the answering node now."""
 
     slot: int
     scheduled_for: Instant
 
 
-class SliceEntry(JsonObject):
+class SliceEntry(TypedDict):
     """An outcome that the answering node has not reported to the cluster yet."""
 
     slot: int
     scheduled_for: Instant
-    outcome: RunState
+    outcome: ValueOf[RunState]
     reason: str
     started_at: Instant | None
     finished_at: Instant | None
     exit_code: int | None
 
 
-class SliceJob(JsonObject):
+class SliceJob(TypedDict):
     """The answering node's own slots of a job.
 
     nodes: nodes that take turns at running the job, in this order
@@ -43,7 +40,7 @@ class SliceJob(JsonObject):
     untold: list[SliceEntry]
 
 
-class Slices(JsonObject):
+class Slices(TypedDict):
     """Jobs in mode slice with `on_absent` = skip, as the answering node knows them. They need no quorum.
 
     doubt: the clock problem that keeps the node from starting slots; null if there is none
@@ -52,8 +49,3 @@ class Slices(JsonObject):
     node: str
     doubt: str | None
     jobs: list[SliceJob]
-
-
-OPERATIONS: Final = {
-    "GET /v1/slices": Operation("listSlices", {200: Slices}, missing_errors=frozenset({503})),
-}

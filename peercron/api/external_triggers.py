@@ -1,0 +1,47 @@
+"""External triggers: webhooks and events that start jobs."""
+
+from typing import Final, Literal, TypedDict
+
+from peercron.api.endpoint import JSON, Content, Endpoint, NoQuery
+from peercron.api.field_types import Count, Key
+from peercron.api.jobs import RunBody
+from peercron.api.parameters import OF_JOB
+from peercron.api.runs import StartedRun
+from peercron.core.model.tokens import Scope
+
+TAG: Final = "triggers"
+HOOK_FIELDS: Final = {"type": "object", "description": "the keys become the params of the run"}
+
+
+class Emitted(TypedDict):
+    """An event that was emitted, and how many jobs waited for it."""
+
+    event: Key
+    jobs: Count
+
+
+class Pong(TypedDict):
+    """The response to a webhook call whose event is `ping`. Such a call starts no run."""
+
+    event: Literal["ping"]
+
+
+CALL_HOOK: Final = Endpoint[NoQuery, Pong | StartedRun](
+    "callHook",
+    "POST",
+    "/v1/hooks/{name}",
+    None,
+    responses={200: Content(Pong), 202: Content(StartedRun)},
+    body=Content(kinds={JSON: HOOK_FIELDS, "application/x-www-form-urlencoded": HOOK_FIELDS}, required=False),
+    headers=("X-Hub-Signature-256", "X-Gitlab-Token", "Stripe-Signature", "webhook-signature", "X-GitHub-Event"),
+    path_parameters={"name": OF_JOB},
+    extra_errors=(401,),
+)
+EMIT_EVENT: Final = Endpoint[RunBody, Emitted](
+    "emitEvent",
+    "POST",
+    "/v1/events/{name}",
+    Scope.DATA,
+    status=202,
+    path_parameters={"name": OF_JOB | {"description": "name of an event in namespace default, or namespace%2Fname"}},
+)

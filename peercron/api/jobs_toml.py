@@ -1,0 +1,110 @@
+"""Job files (jobs.toml): plan, apply and export all jobs at once."""
+
+from typing import Annotated, Any, Final, Literal, NotRequired, TypedDict
+
+import msgspec
+from msgspec import Meta
+
+from peercron.api.endpoint import JSON, TEXT, Content, Endpoint, NotJson, Reads
+from peercron.api.field_types import Count, JsonObject, Key, Query, parsed_by
+from peercron.api.jobs import JobFilters
+from peercron.core.model.tokens import Scope
+from peercron.jobspec.schema import JobTable
+
+TAG: Final = "job files"
+TOML: Final = "application/toml"
+
+
+class JobsFile(JsonObject):
+    """The content of a jobs.toml.
+
+    owner: owner of these jobs; `prune` needs it
+    defaults: defaults for the keys of all jobs
+    """
+
+    version: Literal[1] = 1
+    owner: str = ""
+    defaults: dict[str, Any] = msgspec.field(default_factory=dict)
+    jobs: list[JobTable] = msgspec.field(default_factory=list)
+
+
+class Preview(TypedDict):
+    """The schedule of a new or changed job, and notes about probable mistakes."""
+
+    in_words: NotRequired[str]
+    next: NotRequired[list[str]]
+    notes: NotRequired[list[str]]
+
+
+class Change(Preview):
+    """The change of one job.
+
+    fields: in an update, the changed keys, each with [old value, new value]; null stands for a missing key
+    in_words: the job's schedule in words; only the first 200 new or changed jobs have `in_words`, `next` and `notes`
+    next: times of the next runs; a cron schedule uses its own time zone, other schedules use UTC
+    notes: probable mistakes in the job's definition
+    """
+
+    job: Key
+    action: Literal["create", "update", "delete", "unchanged"]
+    fields: NotRequired[dict[str, tuple[Any, Any]]]
+
+
+class Plan(TypedDict):
+    """The changes that the file would make if it were applied."""
+
+    changes: list[Change]
+
+
+class Applied(TypedDict):
+    """The changes that were made.
+
+    changed: number of jobs that changed
+    """
+
+    changed: Count
+    changes: list[Change]
+
+
+class PruneQuery(Query):
+    """How a file is applied.
+
+    prune: also delete jobs that have the file's `owner`, but are not in the file
+    """
+
+    prune: bool = False
+
+
+def _format(given: str) -> str:
+    if given not in ("json", "toml"):
+        raise ValueError(f"{given!r}: must be json or toml")
+    return given
+
+
+class ExportQuery(JobFilters):
+    """Which jobs are exported, and how.
+
+    format: format of the file; the Accept header can also select TOML
+    name: only this job
+    """
+
+    format: Annotated[Literal["json", "toml"], parsed_by(_format)] = "json"
+    name: Annotated[str, Meta(examples=["hello"])] | None = None
+
+
+_REPORT: Final = {"name": "nightly-report", "schedule": "0 2 * * *", "command": ["python3", "/srv/report.py"]}
+_FILE: Final = Content(
+    kinds={JSON: JobsFile, TOML: TEXT}, example={"version": 1, "owner": "ops/jobs.git", "jobs": [_REPORT]}
+)
+
+PLAN: Final = Endpoint[PruneQuery, Plan]("planJobs", "POST", "/v1/plan", Scope.READ, reads=Reads.ONCE, body=_FILE)
+APPLY: Final = Endpoint[PruneQuery, Applied]("applyJobs", "POST", "/v1/apply", Scope.JOBS, reads=Reads.ONCE, body=_FILE)
+EXPORT: Final = Endpoint[ExportQuery, NotJson](
+    "exportJobs",
+    "GET",
+    "/v1/export",
+    Scope.READ,
+    reads=Reads.ONCE,
+    responses={200: Content(kinds={JSON: JobsFile, TOML: TEXT})},
+    extra_errors=(404,),
+)
