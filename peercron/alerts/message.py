@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
+from peercron.api.history import Report
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OF_JOBS, OF_NODES, Notice, NoticeKind, Problem, ProblemKind
 from peercron.core.model.runs import Run, RunState
@@ -60,7 +61,7 @@ class Digest:
     """The content of a daily digest, which was due at `due_ms`. `report` is the response of GET /v1/report."""
 
     due_ms: int
-    report: Mapping[str, Any]
+    report: Report
 
 
 def message_of(
@@ -110,7 +111,7 @@ def _rank(notices: Sequence[Notice]) -> int:
     return 3 if last.kind in OVER else 2
 
 
-def _digest_lines(report: Mapping[str, Any], timezone: str) -> tuple[str, str]:
+def _digest_lines(report: Report, timezone: str) -> tuple[str, str]:
     """Return the title and the text of a daily digest. `report` is the response of GET /v1/report."""
     counts = dict(report["counts"])
     running = counts.pop("running", 0)

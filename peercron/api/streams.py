@@ -2,7 +2,6 @@
 
 from typing import Annotated, Any, Final, Literal, NotRequired, TypedDict
 
-import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
 from peercron.api.endpoint import JSON
@@ -17,7 +16,7 @@ LEADER = "leader"
 _KIND: Final = [*KINDS, LEADER]
 
 
-class EventView(msgspec.Struct):
+class EventView(TypedDict):
     """An event. Events of some kinds have further keys.
 
     id: position of the event, the same at every node; null for changes of the leader, which are not in the log
@@ -32,6 +31,14 @@ class EventView(msgspec.Struct):
     kind: Annotated[str, Meta(extra_json_schema={"enum": _KIND})]
     what: str
     name: str
+    run: NotRequired[str]
+    node: NotRequired[str]
+    attempt: NotRequired[int]
+    token: NotRequired[int]
+    reason: NotRequired[str]
+    reason_code: NotRequired[str]
+    flow: NotRequired[str]
+    by: NotRequired[str]
 
 
 class KeyValue(TypedDict):

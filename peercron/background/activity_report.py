@@ -5,6 +5,7 @@ from __future__ import annotations
 import sqlite3
 from typing import Any, Final
 
+from peercron.api.history import Report
 from peercron.core.model.runs import RunState
 from peercron.core.views.activity_report import (
     longest_running,
@@ -26,7 +27,7 @@ TROUBLES_MAX: Final = 200
 INCIDENTS_MAX: Final = 1_000
 
 
-async def report_since(node: NodePort, since_ms: int, now_ms: int) -> dict[str, Any]:
+async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
     """Return the body of GET /v1/report. Raises Refused if this node has no history or cannot read it."""
     history, keys = node.history, {run.job_key for run in longest_running(node.state)}
 

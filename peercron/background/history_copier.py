@@ -16,13 +16,13 @@ import aiohttp
 import msgspec
 
 from peercron.api.credentials import root_credential
+from peercron.api.history import ROWS_PER_COPY_MAX
 from peercron.background.outgoing_session import url_of
 from peercron.clock import Clock
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.members import Member
 from peercron.errors import Refused
 from peercron.history.history_file import Gap
-from peercron.history.limits import ROWS_PER_COPY_MAX
 from peercron.history.queries import gaps
 from peercron.net.tls.certificates import NodeCertificates
 from peercron.node.port import NodePort

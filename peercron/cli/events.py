@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 import click
 
@@ -14,6 +14,9 @@ from peercron.cli.output import print_line, print_message, print_record, to_yaml
 from peercron.cli.resumed_streams import follow, read_rows
 from peercron.errors import Compacted
 from peercron.units import counted
+
+if TYPE_CHECKING:
+    from peercron.api.streams import EventView
 
 PATH = "/v1/events"
 #: --follow prints this many past events before the new ones, unless --last or --from is given.
@@ -55,8 +58,8 @@ def events(following: bool, last: int | None, after: str | None, kinds: tuple[st
         start = {"last": str(LAST_DEFAULT if last is None else last)}
     rows = _follow(options, params, start) if following else _past(options, params | start)
     for event in rows:
-        if "kind" in event:
-            _print_event(options, event)
+        if "kind" in event:  # the other rows are positions of the stream
+            _print_event(options, cast("EventView", event))
 
 
 def _past(options: Options, params: dict[str, str]) -> Iterator[dict[str, Any]]:
@@ -77,7 +80,7 @@ def _follow(options: Options, params: dict[str, str], start: dict[str, str]) -> 
             )
 
 
-def _print_event(options: Options, event: dict[str, Any]) -> None:
+def _print_event(options: Options, event: EventView) -> None:
     match options.output:
         case "json" | "jsonl":
             click.echo(json.dumps(event))

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 import click
 
 from peercron.cli.completion import named
 from peercron.cli.options import common, options_of
-from peercron.cli.output import Column, R, Row, print_message, print_record, print_rows, printed_rows
+from peercron.cli.output import Column, R, print_message, print_rows, printed_rows
 from peercron.cli.route_paths import resource_path
 
 
@@ -38,10 +37,3 @@ def table_group(word: str, help_text: str, columns: Sequence[Column[R]]) -> clic
                 print_message(options, f'{word} "{each}" deleted')
 
     return group
-
-
-def put_row(word: str, name: str, body: dict[str, Any], summary: Callable[[Row], str]) -> None:
-    """Create or replace a row, and print its summary. `word` names the kind of row, like "pool"."""
-    options = options_of()
-    row = options.connection().request("PUT", resource_path(f"{word}s", name), body).json
-    print_record(options, row, [(word, f"{row['name']}: {summary(row)}")])

@@ -5,8 +5,6 @@
 
 from __future__ import annotations
 
-from typing import NotRequired, TypedDict
-
 from peercron.api.cluster import Status as Status
 from peercron.api.flows import FlowView as FlowView
 from peercron.api.flows import StepView as StepView
@@ -19,23 +17,5 @@ from peercron.api.runs import AttemptView as AttemptView
 from peercron.api.runs import PayloadView as PayloadView
 from peercron.api.runs import RunView as RunView
 from peercron.api.runs import ShardView as ShardView
+from peercron.api.streams import EventView as EventView
 from peercron.text.json_conversion import JsonValue as JsonValue
-
-
-class EventView(TypedDict):
-    """Something that happened in the cluster. Events of some kinds have further keys."""
-
-    id: str | None
-    at: str | None
-    kind: str
-    what: str
-    name: str
-    #: This key and the following ones are only in events of some kinds, like those of runs.
-    run: NotRequired[str]
-    node: NotRequired[str]
-    attempt: NotRequired[int]
-    token: NotRequired[int]
-    reason: NotRequired[str]
-    reason_code: NotRequired[str]
-    flow: NotRequired[str]
-    by: NotRequired[str]

@@ -9,8 +9,6 @@ from typing import Final
 WAITING_MAX: Final = 50_000
 #: One transaction writes at most about this many rows.
 ROWS_PER_WRITE_MAX: Final = 5_000
-#: Maximum number of rows in one page when a node copies the history of another node.
-ROWS_PER_COPY_MAX: Final = 2_000
 #: The node adds rows to the file only while at least min(FREE_BYTES_MIN, FREE_SHARE_MIN * disk size) bytes are free.
 #: This space is reserved for the Raft log: a node stops if it cannot write its log.
 FREE_BYTES_MIN: Final = 100 << 20

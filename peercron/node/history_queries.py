@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import sqlite3
-from typing import Any
 
+from peercron.api.history import MissingTime
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.views.json_rows import instant
 from peercron.errors import Refused
@@ -27,7 +27,7 @@ async def find_old_run(node: NodePort, run_id: str) -> HistoryRow | None:
         return None
 
 
-def missing(connection: sqlite3.Connection, history: HistoryPort, window: Window) -> list[Any]:
+def missing(connection: sqlite3.Connection, history: HistoryPort, window: Window) -> list[MissingTime]:
     """Return a JSON list of the periods in which runs may be missing from the history, each with the reason.
 
     Only the period and the jobs of `window` are checked. The list is empty if the history is complete for them.
@@ -45,10 +45,10 @@ def missing(connection: sqlite3.Connection, history: HistoryPort, window: Window
     return found
 
 
-def _gap_view(gap: Gap) -> dict[str, Any]:
+def _gap_view(gap: Gap) -> MissingTime:
     rest = "no other node has these runs" if gap.final else "this node is copying runs from other nodes"
     return _missing(gap.from_ms or None, gap.through_ms, f"runs may be missing, or lack their duration; {rest}")
 
 
-def _missing(from_ms: int | None, to_ms: int, why: str) -> dict[str, Any]:
+def _missing(from_ms: int | None, to_ms: int, why: str) -> MissingTime:
     return {"from": instant(from_ms), "to": instant(to_ms), "why": why}

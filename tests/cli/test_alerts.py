@@ -33,3 +33,16 @@ def test_open_problems_are_listed_with_silences(shell: Shell) -> None:
     assert listed.stdout.splitlines()[-2].endswith(": back*: new disks")
     assert listed.stdout.splitlines()[-1] == "alerts about the cluster go to nobody"
     assert shell.ok("alert", "silence", "back*", "--for", "0s") == "no longer silent: back*\n"
+
+
+def test_silence_and_route_print_their_result_for_programs(shell: Shell) -> None:
+    shell.ok("channel", "set", "ops", "command", "true")
+    assert shell.json("alert", "route", "cluster", "ops") == {"channels": ["ops"]}
+    assert shell.ok("alert", "route", "cluster", "ops", "-o", "name") == "ops\n"
+    assert shell.json("alert", "silence", "back*", "--for", "0s") == {"pattern": "back*", "until": None}
+    assert shell.ok("alert", "silence", "back*", "-o", "name") == "back*\n"
+
+
+def test_channel_test_prints_the_name_of_the_channel(shell: Shell) -> None:
+    shell.ok("channel", "set", "ops", "command", "true")
+    assert shell("channel", "test", "ops", "-o", "name").stdout == "ops\n"

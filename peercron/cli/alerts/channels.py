@@ -2,32 +2,37 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import click
 
 from peercron.cli.completion import named
 from peercron.cli.errors import FAILED, OK
-from peercron.cli.named_row_commands import put_row, table_group
+from peercron.cli.named_row_commands import table_group
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, format_instant, print_message, print_record
-from peercron.cli.route_paths import resource_path
 from peercron.core.model.alerts import ChannelKind
+
+if TYPE_CHECKING:
+    from peercron.api.alerts import ChannelView
 
 #: Extra timeout for `channel test`. The node answers only after it has sent the message, which can take about 20 s.
 ANSWER_S = 30.0
 
+COLUMNS: tuple[Column[ChannelView], ...] = (
+    Column("KIND", lambda row: row["kind"]),
+    Column("TO", lambda row: row["target"] or row["file"]),
+    Column("WAITING", lambda row: str(row["waiting"])),
+    Column("LAST SENT", lambda row: format_instant(row["sent_at"], options_of())),
+    Column("PROBLEM", lambda row: row["error"] or "–"),
+    Column("DIGEST", lambda row: row["digest"] or "–", wide=True),
+    Column("QUIET", lambda row: row["quiet"] or "–", wide=True),
+    Column("TIME ZONE", lambda row: row["timezone"] or "–", wide=True),
+)
 channel = table_group(
     "channel",
     "Manage channels. A channel sends alerts by mail, chat, PagerDuty, a webhook or a command.",
-    (
-        Column("KIND", lambda row: row["kind"]),
-        Column("TO", lambda row: row["target"] or row["file"]),
-        Column("WAITING", lambda row: str(row["waiting"])),
-        Column("LAST SENT", lambda row: format_instant(row["sent_at"], options_of())),
-        Column("PROBLEM", lambda row: row["error"] or "–"),
-        Column("DIGEST", lambda row: row["digest"] or "–", wide=True),
-        Column("QUIET", lambda row: row["quiet"] or "–", wide=True),
-        Column("TIME ZONE", lambda row: row["timezone"] or "–", wide=True),
-    ),
+    COLUMNS,
 )
 
 
@@ -57,8 +62,12 @@ def set_channel(name: str, kind: str, target: str, file: str, digest: str, quiet
     TARGET is a list of mail addresses, a URL, or a shell command that reads the message from its standard input. For
     a PagerDuty account in the EU, TARGET is https://events.eu.pagerduty.com/v2/enqueue.
     """
-    times = {"digest": digest, "quiet": quiet_hours, "timezone": timezone}
-    put_row("channel", name, {"kind": kind, "target": target, "file": file, **times}, lambda row: f"{row['kind']}")
+    from peercron.api import alerts as api
+
+    options = options_of()
+    body = api.ChannelBody(ChannelKind(kind), target, file, digest, quiet_hours, timezone)
+    row = options.call(api.PUT_CHANNEL, body, {"name": name})
+    print_record(options, row, [("channel", f"{row['name']}: {row['kind']}")])
 
 
 @channel.command("test")
@@ -69,10 +78,13 @@ def test_channel(name: str) -> int:
 
     The answer comes from the mail server, the web service or the command. Exit code 1: the message was not sent.
     """
+    from peercron.api import alerts as api
+    from peercron.api.endpoint import NoQuery
+
     options = options_of()
-    answer = options.connection().request("POST", f"{resource_path('channels', name)}:test", answer_s=ANSWER_S).json
+    answer = options.call(api.TEST_CHANNEL, NoQuery(), {"name": name}, answer_s=ANSWER_S)
     if options.for_people:
         print_message(options, f"{'sent' if answer['sent'] else 'not sent'} by {answer['node']}: {answer['answer']}")
     else:
-        print_record(options, answer, ())
+        print_record(options, answer, (), name="channel")
     return OK if answer["sent"] else FAILED

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import click
 
 from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.options import common, duration, options_of
-from peercron.cli.output import Column, format_instant, print_message, print_rows, short_name
+from peercron.cli.output import Column, format_instant, print_message, print_record, print_rows, short_name
+
+if TYPE_CHECKING:
+    from peercron.api.alerts import Alert, AlertList
 
 
 @click.group()
@@ -22,9 +27,9 @@ def alert() -> None:
 def list_alerts() -> int:
     """List the open problems, the oldest first. Exit code 5 if there are any."""
     options = options_of()
-    answer = options.get("/v1/alerts")
+    answer: AlertList = options.get("/v1/alerts")
     alerts = answer["alerts"]
-    columns = (
+    columns: tuple[Column[Alert], ...] = (
         Column("PROBLEM", lambda row: row["problem"].replace("_", " ")),
         Column("OF", lambda row: short_name(row["subject"])),
         Column("SINCE", lambda row: format_instant(row["since"], options)),
@@ -47,15 +52,17 @@ def list_alerts() -> int:
 @duration("--for", "for_", default="1h", help="Duration of the silence. 0s ends it now.  [default: 1h]")
 @click.option("--why", default="", metavar="TEXT", help="Reason for the silence. `alert list` shows it.")
 @common()
-def silence(pattern: str, for_: str, why: str) -> None:
+def silence(pattern: str, for_: float, why: str) -> None:
     """Send no alerts about some jobs, nodes or queues for a while.
 
     PATTERN is the name of a job, node or queue, in which * stands for any text. When the silence ends, alerts are
     sent for the open problems that have not been reported yet.
     """
+    from peercron.api import alerts as api
+
     options = options_of()
-    body = {"pattern": pattern, "duration": for_, "why": why}
-    answer = options.connection().request("POST", "/v1/alerts:silence", body).json
+    answer = options.call(api.SILENCE, api.SilenceBody(pattern, for_, why))
+    print_record(options, answer, (), name="pattern")
     until = answer["until"]
     state = f"silent until {format_instant(until, options)}" if until else "no longer silent"
     print_message(options, f"{state}: {pattern}")
@@ -71,6 +78,12 @@ def route(what: str, channels: tuple[str, ...]) -> None:
     These alerts report problems such as lost nodes. If you give no CHANNEL, they are not sent. `alert list` shows the
     chosen channels.
     """
+    from peercron.api import alerts as api
+
     options = options_of()
-    answer = options.connection().request("PUT", f"/v1/alerts/{what}", {"channels": list(channels)}).json
+    answer = options.call(api.ROUTE, api.ChannelNamesBody(list(channels)))
+    if options.output == "name":
+        print_rows(options, [{"name": name} for name in answer["channels"]], ())
+    else:
+        print_record(options, answer, ())
     print_message(options, f"alerts about the cluster go to {', '.join(answer['channels']) or 'nobody'}")

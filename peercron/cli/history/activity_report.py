@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime, time, timedelta
+from typing import TYPE_CHECKING
 
 import click
 
@@ -10,8 +11,11 @@ from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.history.ended_runs import print_missing
 from peercron.cli.history.since_option import instant_text, local_now, since_option
 from peercron.cli.options import common, options_of
-from peercron.cli.output import Row, print_message, print_record, print_rows, print_table, short_name
+from peercron.cli.output import print_message, print_record, print_rows, print_table, short_name
 from peercron.units import counted
+
+if TYPE_CHECKING:
+    from peercron.api.history import Report, ReportTrouble
 
 #: Without --since, the report starts at this hour of yesterday.
 EVENING = 18
@@ -29,7 +33,7 @@ def report(since: str | None) -> int:
     suggests a command, if one can help. Exit codes: 0 fine, 5 something is wrong.
     """
     options, now = options_of(), local_now()
-    answer = options.get("/v1/report", since=since or instant_text(_yesterday_evening(now)))
+    answer: Report = options.get("/v1/report", since=since or instant_text(_yesterday_evening(now)))
     troubles = answer["troubles"]
     if options.for_people:
         print_message(options, _summary(answer, now))
@@ -64,7 +68,7 @@ def _yesterday_evening(now: datetime) -> datetime:
     return datetime.combine(now.date() - timedelta(days=1), time(EVENING)).astimezone()
 
 
-def _summary(answer: Row, now: datetime) -> str:
+def _summary(answer: Report, now: datetime) -> str:
     """Return the first line of the report: how many runs ended, and how."""
     counts = dict(answer["counts"])
     running = counts.pop("running")
@@ -75,8 +79,8 @@ def _summary(answer: Row, now: datetime) -> str:
     return text + f"; {counted(running, 'still runs', 'still run')}" * bool(running) + "."
 
 
-def _why(row: Row) -> str:
-    return f"{row['count']} times; the last: {row['why']}" if row["count"] > 1 else str(row["why"])
+def _why(row: ReportTrouble) -> str:
+    return f"{row['count']} times; the last: {row['why']}" if row["count"] > 1 else row["why"]
 
 
 def local_text(instant: str, now: datetime) -> str:

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import sys
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from peercron.cli.options import Options
 from peercron.cli.output import Column, Row, format_instant, print_line, print_pages, short_duration, short_name
 from peercron.cli.pagination import pages
+
+if TYPE_CHECKING:
+    from peercron.api.history import EndedRun, MissingTime
 
 
 def print_history(options: Options, filters: dict[str, Any], count: int | None) -> None:
@@ -21,7 +24,7 @@ def print_history(options: Options, filters: dict[str, Any], count: int | None) 
     print_missing(answers[0]["missing"], options)
 
 
-def history_columns(options: Options) -> tuple[Column, ...]:
+def history_columns(options: Options) -> tuple[Column[EndedRun], ...]:
     """Return the columns for lists of runs from the history."""
     return (
         Column("RUN", lambda row: row["id"]),
@@ -38,7 +41,7 @@ def history_columns(options: Options) -> tuple[Column, ...]:
     )
 
 
-def why_text(row: Row) -> str:
+def why_text(row: EndedRun) -> str:
     """Return why a run did not succeed, with the last line of its output."""
     return ": ".join(filter(None, (row["reason"], row["last_line"]))) or "–"
 
@@ -62,7 +65,7 @@ def bytes_text(size: int | None) -> str:
     return f"{size} B"
 
 
-def print_missing(missing: list[Row], options: Options) -> None:
+def print_missing(missing: list[MissingTime], options: Options) -> None:
     """Say on stderr why an answer is incomplete."""
     for gap in missing:
         since = f"from {format_instant(gap['from'], options)} " if gap["from"] else "up "

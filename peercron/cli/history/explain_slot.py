@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from peercron.cli.history.ended_runs import print_missing
 from peercron.cli.options import Options
 from peercron.cli.output import print_line, print_record
 from peercron.cli.route_paths import job_path
 
+if TYPE_CHECKING:
+    from peercron.api.history import SlotExplanation
+
 
 def print_slot(options: Options, name: str, at: str) -> None:
     """Print what happened to a job at a past time. The node parses `at`, because it knows the job's time zone."""
-    answer = options.get(job_path(name, "/slot"), at=at)
+    answer: SlotExplanation = options.get(job_path(name, "/slot"), at=at)
     if options.for_people:
         for sentence in answer["why"]:
             print_line(sentence)

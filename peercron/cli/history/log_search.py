@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import click
 
 from peercron.cli.errors import DEGRADED, NOT_FOUND, OK
 from peercron.cli.history.since_option import since_option
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, format_instant, print_line, print_rows, short_name
+
+if TYPE_CHECKING:
+    from peercron.api.history import FoundLine, FoundLines
 
 
 @click.group()
@@ -32,8 +37,8 @@ def grep(text: str, since: str | None, job: str | None, count: int) -> int:
     Exit codes: 0 found, 3 not found, 5 a node could not be searched.
     """
     options = options_of()
-    answer = options.get("/v1/logs", text=text, since=since, job=job, limit=count)
-    columns = (
+    answer: FoundLines = options.get("/v1/logs", text=text, since=since, job=job, limit=count)
+    columns: tuple[Column[FoundLine], ...] = (
         Column("JOB", lambda row: short_name(row["job"])),
         Column("SLOT", lambda row: format_instant(row["scheduled_for"] or None, options)),
         Column("NODE", lambda row: row["node"] or "–"),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import click
 
 from peercron.cli.completion import named
@@ -9,6 +11,9 @@ from peercron.cli.history.ended_runs import bytes_text, duration_text, print_mis
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_message, print_record, print_rows
 from peercron.cli.route_paths import job_path
+
+if TYPE_CHECKING:
+    from peercron.api.history import JobHistory, JobWeek
 
 #: The command says that a job became faster or slower only if its median duration changed by at least this much: 0.1
 #: means 10 %.
@@ -26,8 +31,8 @@ def history(name: str, days: int) -> None:
     Monday, 00:00 UTC.
     """
     options = options_of()
-    answer = options.get(job_path(name, "/history"), days=days)
-    columns = (
+    answer: JobHistory = options.get(job_path(name, "/history"), days=days)
+    columns: tuple[Column[JobWeek], ...] = (
         Column("WEEK", lambda row: row["week"][:10]),
         Column("RUNS", lambda row: str(row["runs"])),
         Column("FAILED", lambda row: str(row["failed"])),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from peercron.core.apply.alerts.problems import problem_id
 from peercron.core.cluster_state import ClusterState
@@ -24,6 +24,9 @@ from peercron.core.reasons import words
 from peercron.core.views.capacity_shortages import due_ms
 from peercron.core.views.json_rows import instant
 from peercron.units import span
+
+if TYPE_CHECKING:
+    from peercron.api.history import ReportTrouble
 
 #: Maximum number of live runs in the report. It names those that have run for the longest time.
 RUNNING_NAMED: Final = 10
@@ -83,7 +86,7 @@ class ReportLine:
     count: int = 1
 
     @property
-    def view(self) -> dict[str, Any]:
+    def view(self) -> ReportTrouble:
         """Return the line as JSON."""
         return {
             "what": self.what,

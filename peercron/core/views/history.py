@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
@@ -10,6 +10,9 @@ from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
 from peercron.core.views.json_rows import instant
+
+if TYPE_CHECKING:
+    from peercron.api.history import EndedRun
 
 
 def run_of_row(row: HistoryRow) -> Run:
@@ -23,7 +26,7 @@ def run_of_row(row: HistoryRow) -> Run:
     )
 
 
-def history_view(row: HistoryRow, now_ms: int) -> dict[str, Any]:
+def history_view(row: HistoryRow, now_ms: int) -> EndedRun:
     """Return the JSON of a row. `took_ms` of a live run is the time since its start."""
     is_live = row.outcome in LIVE_RUN_STATES
     ended_ms = now_ms if is_live else row.ended_ms

@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 import re
-from typing import Any
+from typing import cast
 
 import msgspec
 from aiohttp import web
 
-from peercron.api.streams import LEADER, SSE
-from peercron.config.fields import nearest
+from peercron.api import events as api
+from peercron.api.streams import LEADER, SSE, EventView
 from peercron.core.cluster_state import Resource
-from peercron.core.model.event_log import AUDIT, END_OF_COMMAND, KINDS, AuditLog, Event, EventLog, Position
-from peercron.core.model.tokens import Scope
+from peercron.core.model.event_log import AUDIT, END_OF_COMMAND, AuditLog, Event, EventLog, Position
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
 from peercron.core.views import json_rows
 from peercron.errors import Compacted
+from peercron.http.endpoints import serves_response
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import node_of
-from peercron.http.request_parameters import DEFAULT_NAMESPACE, READ_PARAMETERS, Route, fresh_state, query_integer
+from peercron.http.request_parameters import DEFAULT_NAMESPACE, fresh_state
 from peercron.http.streaming import stream
 
 #: Maximum number of events in a batch, so that a client that is far behind does not block the event loop.
@@ -27,7 +27,8 @@ BATCH_MAX = 500
 _ID = re.compile(r"(\d{1,18})(?:\.(\d{1,9}))?")
 
 
-async def events(request: web.Request) -> web.StreamResponse:
+@serves_response(api.FOLLOW)
+async def events(request: web.Request, query: api.EventQuery) -> web.StreamResponse:
     """Stream what happens in the cluster, as server-sent events.
 
     Each event has the keys `id`, `at`, `kind`, `what` and `name`. Some kinds of events have further keys.
@@ -41,14 +42,10 @@ async def events(request: web.Request) -> web.StreamResponse:
     An "index" event has the position of the stream. An "error" event ends the stream. If some of the requested events
     have been dropped, the code of the error is `compacted`, and the error's `index` says where to continue.
     """
-    kinds = _read_kinds(request)
-    follow = request.query.get("follow", "1")
-    if follow not in ("0", "1"):
-        raise BadRequest("query.follow", f"{follow!r}: must be 1 or 0")
-    state = await fresh_state(request)
-    source = _EventSource(request, kinds, request.query.get("name", ""))
-    source.start((state.index, END_OF_COMMAND) if follow == "1" else source.event_log.floor)
-    return await stream(request, source, SSE, follow=follow == "1")
+    state, follow = await fresh_state(request), query.follow == "1"
+    source = _EventSource(request, frozenset(filter(None, query.kind.split(","))), query.name)
+    source.start(query, (state.index, END_OF_COMMAND) if follow else source.event_log.floor)
+    return await stream(request, source, SSE, follow=follow)
 
 
 class _EventSource:
@@ -71,14 +68,13 @@ class _EventSource:
     def resource(self) -> Resource:
         return "event", "", ""
 
-    def start(self, default: Position) -> None:
+    def start(self, query: api.EventQuery, default: Position) -> None:
         """Start the stream at the position given by Last-Event-ID, ?from= or ?last=, or else at `default`."""
-        texts = (self._request.headers.get("Last-Event-ID"), self._request.query.get("from"))
-        given, last = [_read_id(text) for text in texts if text], query_integer(self._request, "last", 0)
+        given = [_read_id(text) for text in (self._request.headers.get("Last-Event-ID"), query.after) if text]
         if given:
             self._position = given[0]
-        elif "last" in self._request.query:
-            self._position = self._before_last(last)
+        elif query.last is not None:
+            self._position = self._before_last(query.last)
         else:
             self._position = default
 
@@ -123,36 +119,30 @@ class _EventSource:
         return b"data: %b\n\n" % msgspec.json.encode(event | {"name": self._leader or "", "before": before or ""})
 
 
-def event_view(event: Event) -> dict[str, Any]:
+def event_view(event: Event) -> EventView:
     """Return the JSON of an event.
 
     `at` is null for an event before the cluster's first command, because event times come from the timestamps of
     commands.
     """
-    view = {"id": f"{event.index}.{event.n}", "at": json_rows.instant(event.at_ms or None)}
+    view: EventView = {
+        "id": f"{event.index}.{event.n}",
+        "at": json_rows.instant(event.at_ms or None),
+        "kind": event.kind,
+        "what": event.what,
+        "name": event.name,
+    }
     facts = dict(event.facts)
     if isinstance(reason := facts.get("reason"), str):
         facts |= {
             "reason": words(reason),
             "reason_code": outcome_code(event.what if event.kind == "run" else "", reason),
         }
-    return view | {"kind": event.kind, "what": event.what, "name": event.name} | facts
+    return cast("EventView", {**view, **facts})  # each kind of event has its own facts
 
 
 def _encoded_event(event: Event) -> bytes:
     return b"id: %d.%d\ndata: %b\n\n" % (event.index, event.n, msgspec.json.encode(event_view(event)))
-
-
-def _read_kinds(request: web.Request) -> frozenset[str]:
-    """Return the event kinds that ?kind= selects. An empty set means all kinds."""
-    kinds = [kind for kind in request.query.get("kind", "").split(",") if kind]
-    known = (*KINDS, LEADER)
-    for kind in kinds:
-        if kind not in known:
-            raise BadRequest("query.kind", f"{kind!r}: must be one of {', '.join(known)}{nearest(kind, known)}")
-    if AUDIT in kinds and len(set(kinds)) > 1:
-        raise BadRequest("query.kind", f"{AUDIT} cannot be combined with other kinds")
-    return frozenset(kinds)
 
 
 def _read_id(text: str) -> Position:
@@ -160,6 +150,3 @@ def _read_id(text: str) -> Position:
     if found is None:
         raise BadRequest("query.from", f"{text!r}: must be the id of an event, like 42.1, or an index")
     return int(found[1]), int(found[2]) if found[2] else END_OF_COMMAND
-
-
-ROUTES = (Route("GET", "/v1/events", events, Scope.READ, READ_PARAMETERS | {"from", "last", "kind", "name", "follow"}),)

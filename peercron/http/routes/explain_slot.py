@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from peercron.api import history as api
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.model.tokens import Scope
 from peercron.core.queries.history_rows import row_of_run
 from peercron.core.schedule.zones import zone_named
 from peercron.core.views.explain_slot import MINUTE_MS, NEAR_MS, explain_slot, local_zone
@@ -17,12 +17,12 @@ from peercron.core.views.history import history_view
 from peercron.core.views.json_rows import instant
 from peercron.errors import JobNotFound
 from peercron.history.queries import Window, following_slot, incidents, is_known, slots_of_job
+from peercron.http.endpoints import serves
 from peercron.http.errors import BadRequest
 from peercron.http.history_periods import now_ms
 from peercron.http.interfaces import node_of
-from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state
-from peercron.http.response import json_response
-from peercron.http.routes.jobs import JOB, job_key
+from peercron.http.request_parameters import fresh_state
+from peercron.http.routes.jobs import job_key
 from peercron.node.history_queries import missing
 from peercron.text.past_instant_parser import past_instant
 
@@ -36,7 +36,8 @@ SLOTS_MAX: Final = 20
 INCIDENTS_MAX: Final = 50
 
 
-async def explain_past_slot(request: web.Request) -> web.Response:
+@serves(api.EXPLAIN_SLOT)
+async def explain_past_slot(request: web.Request, query: api.SlotQuery) -> api.SlotExplanation:
     """Explain how a past slot ended, and why.
 
     ?at= selects the slot by an instant, a time of day like 02:00, or a duration like 8h (8 hours ago). A time of day
@@ -44,7 +45,7 @@ async def explain_past_slot(request: web.Request) -> web.Response:
     """
     state, history, key = await fresh_state(request), node_of(request).history, job_key(request)
     job = state.jobs[state.job_uids[key]] if key in state.job_uids else None
-    at_ms = _read_at(request, local_zone(job))
+    at_ms = _read_at(request, query.at, local_zone(job))
     until_ms, now = at_ms + MINUTE_MS - 1, now_ms(request)
 
     def question(connection: sqlite3.Connection) -> dict[str, Any]:
@@ -64,19 +65,16 @@ async def explain_past_slot(request: web.Request) -> web.Response:
     rows += found["rows"][:SLOTS_MAX]
     more_from_ms = found["rows"][SLOTS_MAX].slot_ms if len(found["rows"]) > SLOTS_MAX else None
     why = explain_slot(state, job, at_ms, rows, found["following"], found["incidents"], more_from_ms=more_from_ms)
-    body = {"job": key, "at": instant(at_ms), "why": list(why), "runs": [history_view(row, now) for row in rows]}
-    return json_response(body | {"missing": found["missing"]})
+    runs = [history_view(row, now) for row in rows]
+    return {"job": key, "at": instant(at_ms), "why": list(why), "runs": runs, "missing": found["missing"]}
 
 
-def _read_at(request: web.Request, zone: str) -> int:
+def _read_at(request: web.Request, text: str, zone: str) -> int:
     now = datetime.fromtimestamp(now_ms(request) / 1_000, UTC)
     try:
-        at = past_instant(request.query.get("at", ""), now, zone_named(zone) or UTC)
+        at = past_instant(text, now, zone_named(zone) or UTC)
         if at.year > YEAR_MAX:
             raise ValueError(f"must not be after the year {YEAR_MAX}")
     except ValueError as error:
         raise BadRequest("query.at", str(error)) from None
     return max(0, int(at.timestamp()) * 1_000)
-
-
-ROUTES = (Route("GET", f"{JOB}/slot", explain_past_slot, Scope.READ, READ_PARAMETERS | {"at"}),)

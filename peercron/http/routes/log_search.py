@@ -7,49 +7,43 @@ from collections.abc import Iterator
 from fnmatch import fnmatchcase
 from functools import partial
 from itertools import chain, islice
-from typing import Any, Final
+from typing import Final
 
 import aiohttp
 from aiohttp import web
 
+from peercron.api import history as api
 from peercron.background.outgoing_session import url_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
-from peercron.core.model.tokens import Scope
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.runs import find_entry, find_run
 from peercron.core.views.json_rows import instant
 from peercron.execution.output_search import Match, find_text
-from peercron.http.errors import BadRequest
-from peercron.http.history_periods import query_since_ms
+from peercron.http.endpoints import serves
+from peercron.http.history_periods import start_ms
 from peercron.http.interfaces import CERTIFICATES, PEERS, node_of
-from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_integer
-from peercron.http.response import json_response
+from peercron.http.request_parameters import fresh_state
 from peercron.http.routes.run_logs import FORWARDED
 from peercron.node.port import NodePort
 
 #: How long another node may take to search its outputs.
 NODE_S: Final = 10.0
-TEXT_LENGTH_MAX: Final = 500
 
 
-async def search_logs(request: web.Request) -> web.Response:
+@serves(api.SEARCH_LOGS)
+async def search_logs(request: web.Request, query: api.SearchQuery) -> api.FoundLines:
     """Find the lines that contain ?text= in the outputs that the nodes have kept. The text is not a pattern.
 
     ?job= selects jobs, such as `etl-*`. For a lost node, the copies of its outputs on other nodes are searched.
     `unsearched` lists the online nodes whose outputs could not be searched. `more` is true if there are more lines than
     `limit`.
     """
-    text = request.query.get("text", "")
-    if not 0 < len(text) <= TEXT_LENGTH_MAX or "\n" in text:
-        raise BadRequest("query.text", f"must have from 1 to {TEXT_LENGTH_MAX} characters, without a line end")
-    limit, since_ms = query_integer(request, "limit", 100, low=1, high=1_000), query_since_ms(request)
+    limit, since_ms = query.limit, start_ms(request, query.since)
     node, state = node_of(request), await fresh_state(request)
     others = [] if FORWARDED in request.headers else _others(node, state)
     asked = [asyncio.ensure_future(_ask(request, node, member)) for member in others]
-    own = await asyncio.to_thread(
-        partial(_search, node, state, text, since_ms / 1_000, request.query.get("job", "*"), limit + 1)
-    )
+    own = await asyncio.to_thread(partial(_search, node, state, query.text, since_ms / 1_000, query.job, limit + 1))
     lines, unsearched, more = list(own), [], False
     for member, answer in zip(others, await asyncio.gather(*asked), strict=True):
         if answer is None:
@@ -62,7 +56,7 @@ async def search_logs(request: web.Request) -> web.Response:
     originals = {(line["run"], line["line"]) for line in lines if line["node"]}
     lines = [line for line in lines if line["node"] or (line["run"], line["line"]) not in originals]
     lines.sort(key=lambda line: line["scheduled_for"], reverse=True)
-    return json_response({"lines": lines[:limit], "unsearched": unsearched, "more": more or len(lines) > limit})
+    return {"lines": lines[:limit], "unsearched": unsearched, "more": more or len(lines) > limit}
 
 
 def _others(node: NodePort, state: ClusterState) -> list[Member]:
@@ -71,7 +65,9 @@ def _others(node: NodePort, state: ClusterState) -> list[Member]:
     return [member for member in members if member.info.role is not Role.WITNESS]
 
 
-def _search(node: NodePort, state: ClusterState, text: str, since_s: float, jobs: str, most: int) -> list[Any]:
+def _search(
+    node: NodePort, state: ClusterState, text: str, since_s: float, jobs: str, most: int
+) -> list[api.FoundLine]:
     """Search the outputs of this node's attempts, and the copies that it keeps of other nodes' outputs.
 
     A copy is searched only if the node that ran the attempt is offline or unknown.
@@ -108,7 +104,7 @@ def _member_of(state: ClusterState, run_id: str, token: int) -> str:
     return entry.member if entry is not None and entry.token == token else ""
 
 
-def _view(state: ClusterState, match: Match, ran_on: str) -> dict[str, Any]:
+def _view(state: ClusterState, match: Match, ran_on: str) -> api.FoundLine:
     """Return a found line as JSON. Its `node` is `ran_on` if the state does not know which node ran the attempt."""
     run, member = find_run(state, match.run_id), _member_of(state, match.run_id, match.token)
     slot = match.run_id.rpartition("/")[2].partition("#")[0]
@@ -122,7 +118,7 @@ def _view(state: ClusterState, match: Match, ran_on: str) -> dict[str, Any]:
     }
 
 
-async def _ask(request: web.Request, node: NodePort, member: Member) -> dict[str, Any] | None:
+async def _ask(request: web.Request, node: NodePort, member: Member) -> api.FoundLines | None:
     """Ask another node to search its outputs. Return its response, or None if the request failed."""
     certificates = request.app[CERTIFICATES]
     credentials = {name: request.headers[name] for name in ("Authorization",) if name in request.headers}
@@ -130,7 +126,7 @@ async def _ask(request: web.Request, node: NodePort, member: Member) -> dict[str
         async with (
             asyncio.timeout(NODE_S),
             request.app[PEERS].get(
-                url_of(node, member, "/v1/logs"),
+                url_of(node, member, api.SEARCH_LOGS.path),
                 params=dict(request.query),
                 headers={FORWARDED: node.name, **credentials},
                 ssl=certificates.current.http_client if certificates else True,
@@ -138,10 +134,7 @@ async def _ask(request: web.Request, node: NodePort, member: Member) -> dict[str
         ):
             if response.status != 200:
                 return None
-            found: dict[str, Any] = await response.json()
+            found: api.FoundLines = await response.json()
             return found
     except (aiohttp.ClientError, OSError, ValueError):
         return None
-
-
-ROUTES = (Route("GET", "/v1/logs", search_logs, Scope.READ, READ_PARAMETERS | {"text", "job", "since", "limit"}),)

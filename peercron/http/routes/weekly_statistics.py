@@ -3,28 +3,27 @@
 from __future__ import annotations
 
 import sqlite3
-from typing import Any, Final
+from typing import Final
 
 from aiohttp import web
 
-from peercron.core.model.tokens import Scope
+from peercron.api import history as api
 from peercron.core.views.json_rows import instant
 from peercron.errors import JobNotFound
 from peercron.history.queries import Window, is_known
 from peercron.history.weekly_statistics import Week, monday_before, weeks_of_job
+from peercron.http.endpoints import serves
 from peercron.http.history_periods import now_ms
 from peercron.http.interfaces import node_of
-from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_integer
-from peercron.http.response import json_response
-from peercron.http.routes.jobs import JOB, job_key
+from peercron.http.request_parameters import fresh_state
+from peercron.http.routes.jobs import job_key
 from peercron.node.history_queries import missing
 
 DAY_MS: Final = 86_400_000
-DAYS: Final = 28
-DAYS_MAX: Final = 3_660
 
 
-async def job_history(request: web.Request) -> web.Response:
+@serves(api.WEEKS)
+async def job_history(request: web.Request, query: api.WeeksQuery) -> api.JobHistory:
     """Show the statistics of a job for each week of the last ?days: runs, failures, missed slots and durations.
 
     Weeks begin on Monday, 00:00 UTC, and the newest comes first. `change` compares the median duration of the newest
@@ -32,9 +31,9 @@ async def job_history(request: web.Request) -> web.Response:
     """
     state, history, key = await fresh_state(request), node_of(request).history, job_key(request)
     now = now_ms(request)
-    since_ms = monday_before(max(0, now - query_integer(request, "days", DAYS, low=1, high=DAYS_MAX) * DAY_MS))
+    since_ms = monday_before(max(0, now - query.days * DAY_MS))
 
-    def question(connection: sqlite3.Connection) -> tuple[bool, list[Week], list[Any]]:
+    def question(connection: sqlite3.Connection) -> tuple[bool, list[Week], list[api.MissingTime]]:
         window = Window(since_ms, now, (), [key])
         return (
             is_known(connection, key),
@@ -45,10 +44,22 @@ async def job_history(request: web.Request) -> web.Response:
     known, weeks, lacking = await history.ask(question)
     if not known and key not in state.job_uids:
         raise JobNotFound(key)
-    rows = [{"week": instant(week.monday_ms), **week._asdict()} for week in weeks]
-    for row in rows:
-        del row["monday_ms"]
-    return json_response({"job": key, "weeks": rows, "change": _change(weeks), "missing": lacking})
+    rows = [_week_view(week) for week in weeks]
+    return {"job": key, "weeks": rows, "change": _change(weeks), "missing": lacking}
+
+
+def _week_view(week: Week) -> api.JobWeek:
+    return {
+        "week": instant(week.monday_ms),
+        "runs": week.runs,
+        "failed": week.failed,
+        "missed": week.missed,
+        "median_ms": week.median_ms,
+        "p95_ms": week.p95_ms,
+        "longest_ms": week.longest_ms,
+        "cpu_ms": week.cpu_ms,
+        "peak_bytes": week.peak_bytes,
+    }
 
 
 def _change(weeks: list[Week]) -> float | None:
@@ -62,6 +73,3 @@ def _change(weeks: list[Week]) -> float | None:
     """
     medians = [week.median_ms for week in weeks if week.median_ms is not None]
     return round(medians[0] / medians[-1] - 1, 2) if len(medians) > 1 and medians[-1] else None
-
-
-ROUTES = (Route("GET", f"{JOB}/history", job_history, Scope.READ, READ_PARAMETERS | {"days"}),)

@@ -1,21 +1,25 @@
 """The history of ended runs and of slots that got no run. The nodes delete old entries."""
 
-from __future__ import annotations
-
-from typing import Any, Final, Literal
+from typing import Annotated, Any, Final, NotRequired, TypedDict
 
 import msgspec
-from msgspec import UNSET, UnsetType
+from msgspec import Meta
 
-from peercron.api.field_types import Count, Instant, JsonObject, Key
+from peercron.api.endpoint import Endpoint, Reads
+from peercron.api.field_types import Count, Instant, Key, Query, ValueOf, parsed_by
+from peercron.api.jobs import JOB
+from peercron.api.parameters import OF_JOB, After, Limit, OnlyJob, QueryInstant, instant_ms
+from peercron.config.fields import nearest
 from peercron.core.model.runs import RunState
-from peercron.history.limits import ROWS_PER_COPY_MAX
-from peercron.http.openapi.operation import Operation
-from peercron.http.openapi.parameters import INSTANT, OF_JOB, integer, text
-from peercron.http.routes.weekly_statistics import DAYS, DAYS_MAX
+from peercron.core.model.tokens import Scope
+from peercron.units import parse_duration_ms
+
+#: Maximum number of rows in a page of the history that another node copies.
+ROWS_PER_COPY_MAX: Final = 2_000
+TEXT_LENGTH_MAX: Final = 500
 
 
-class EndedRun(JsonObject):
+class EndedRun(TypedDict):
     """An active or ended run, or a slot that got no run.
 
     id: job-uid/slot; if no schedule started the run, a name like m17 replaces the slot in the id
@@ -36,7 +40,7 @@ class EndedRun(JsonObject):
     slot: int
     scheduled_for: Instant
     manual: bool
-    state: RunState
+    state: ValueOf[RunState]
     reason: str
     reason_code: str
     attempts: Count
@@ -51,7 +55,10 @@ class EndedRun(JsonObject):
     peak_bytes: Count | None
 
 
-class MissingTime(JsonObject):
+_From = TypedDict("_From", {"from": Instant | None})
+
+
+class MissingTime(_From):
     """A period whose runs may be missing in the answer, or may lack their duration.
 
     from: start of the period; null: the beginning of the history
@@ -59,10 +66,9 @@ class MissingTime(JsonObject):
 
     to: Instant
     why: str
-    from_: Instant | None = msgspec.field(name="from")
 
 
-class IncidentView(JsonObject):
+class IncidentView(TypedDict):
     """Something that happened to the cluster, such as a lost node."""
 
     at: Instant
@@ -71,7 +77,7 @@ class IncidentView(JsonObject):
     name: str
 
 
-class History(JsonObject):
+class History(TypedDict):
     """A page of the history.
 
     runs: the newest first; on the first page, runs that have not ended come before all others
@@ -84,10 +90,10 @@ class History(JsonObject):
     runs: list[EndedRun]
     missing: list[MissingTime]
     incidents: list[IncidentView]
-    next: str | UnsetType = UNSET
+    next: NotRequired[str]
 
 
-class HistoryCopy(JsonObject):
+class HistoryCopy(TypedDict):
     """A page of a node's history for another node. The format of its rows may change with each release.
 
     gaps: periods in which this node may lack runs, each as [from, to, final]; final is true if no node can fill the gap
@@ -100,7 +106,13 @@ class HistoryCopy(JsonObject):
     next: str
 
 
-class ReportTrouble(JsonObject):
+_TROUBLES: Final = (
+    "failed", "missed", "waiting", "running", "lost", "away",
+    "flow", "flow_late", "late", "long", "no_success", "no_spare", "dead_letters", "clock", "disk", "certificate",
+)  # fmt: skip
+
+
+class ReportTrouble(TypedDict):
     """Something that went wrong, or that is worth knowing.
 
     what: kind of trouble: "failed" or "missed" slots, a run "waiting" for a node, a run that has been "running"
@@ -114,10 +126,7 @@ class ReportTrouble(JsonObject):
     wrong: true if it still needs attention
     """
 
-    what: Literal[
-        "failed", "missed", "waiting", "running", "lost", "away",
-        "flow", "flow_late", "late", "long", "no_success", "no_spare", "dead_letters", "clock", "disk", "certificate",
-    ]  # fmt: skip
+    what: Annotated[str, Meta(extra_json_schema={"enum": sorted(_TROUBLES)})]
     name: str
     at: Instant
     count: Count
@@ -127,7 +136,7 @@ class ReportTrouble(JsonObject):
     wrong: bool
 
 
-class Report(JsonObject):
+class Report(TypedDict):
     """A report of the runs, slots and nodes in a period.
 
     counts: number of runs and slots with each outcome
@@ -148,7 +157,7 @@ class Report(JsonObject):
     missing: list[MissingTime]
 
 
-class JobWeek(JsonObject):
+class JobWeek(TypedDict):
     """One week of a job. Durations and CPU time are those of successful runs.
 
     week: Monday, 00:00 UTC
@@ -169,7 +178,7 @@ class JobWeek(JsonObject):
     peak_bytes: Count | None
 
 
-class JobHistory(JsonObject):
+class JobHistory(TypedDict):
     """The statistics of a job for each week, the newest week first.
 
     change: relative growth of the median duration from the oldest week to the newest, such as 0.5 if runs take 50 %
@@ -182,7 +191,7 @@ class JobHistory(JsonObject):
     missing: list[MissingTime]
 
 
-class SlotExplanation(JsonObject):
+class SlotExplanation(TypedDict):
     """How a past slot ended, and why.
 
     why: sentences for people
@@ -196,12 +205,7 @@ class SlotExplanation(JsonObject):
     missing: list[MissingTime]
 
 
-_JOB: Final = "/v1/jobs/{name}"
-_NAME: Final = {"name": OF_JOB}
-SINCE: Final = text("an instant, or how long ago it was, like 8h", examples=["8h"], default="24h")
-
-
-class FoundLine(JsonObject):
+class FoundLine(TypedDict):
     """A line of the output of a run.
 
     scheduled_for: the slot of the run; empty: not known any more
@@ -215,7 +219,7 @@ class FoundLine(JsonObject):
     line: str
 
 
-class FoundLines(JsonObject):
+class FoundLines(TypedDict):
     """The lines that contain a text, from the outputs on all nodes.
 
     unsearched: nodes whose outputs could not be searched
@@ -227,42 +231,123 @@ class FoundLines(JsonObject):
     more: bool
 
 
-OPERATIONS: Final = {
-    "GET /v1/history": Operation(
-        "listHistory",
-        {200: History},
-        parameters={
-            "since": SINCE,
-            "until": INSTANT,
-            "state": text(f"only these states, separated by commas: {', '.join(RunState)}", examples=["failed,missed"]),
-            "node": text("only runs with an attempt on this node", examples=["n1"]),
-        },
-    ),
-    "GET /v1/history/rows": Operation(
-        "copyHistory",
-        {200: HistoryCopy},
-        parameters={"limit": integer("maximum number of rows", low=1, high=ROWS_PER_COPY_MAX, default=100)},
-    ),
-    "GET /v1/logs": Operation(
-        "searchLogs",
-        {200: FoundLines},
-        parameters={
-            "text": text("the exact text to find"),
-            "job": text("only jobs with this name; * stands for any text", examples=["etl-*"]),
-            "since": SINCE,
-            "limit": integer("maximum number of lines", low=1, high=1_000, default=100),
-        },
-    ),
-    f"GET {_JOB}/history": Operation(
-        "getJobHistory",
-        {200: JobHistory},
-        parameters=_NAME | {"days": integer("how many days", low=1, high=DAYS_MAX, default=DAYS)},
-    ),
-    f"GET {_JOB}/slot": Operation(
-        "explainSlot",
-        {200: SlotExplanation},
-        parameters=_NAME
-        | {"at": text("an instant, a time of day like 02:00, or how long ago it was, like 8h", examples=["02:00"])},
-    ),
-    "GET /v1/report": Operation("getReport", {200: Report}, parameters={"since": SINCE}),
-}
+def _since(given: str) -> str:
+    try:
+        parse_duration_ms(given or "0s")
+    except ValueError:
+        try:
+            instant_ms(given)
+        except ValueError:
+            form = "a duration like 8h, or an instant like 2026-12-01T10:00:00Z"
+            raise ValueError(f"{given!r:.80} is not {form}") from None
+    return given or SINCE
+
+
+def states_of(given: str) -> frozenset[RunState]:
+    """Return the states in a text like "failed,missed". Raises ValueError if one of them is unknown."""
+    names = [name.strip() for name in given.split(",") if name.strip()]
+    states = [state.value for state in RunState]
+    for name in names:
+        if name not in states:
+            raise ValueError(f"{name!r:.80}: must be one of {', '.join(states)}{nearest(name, states)}")
+    return frozenset(map(RunState, names))
+
+
+def _states(given: str) -> str:
+    states_of(given)
+    return given
+
+
+def _searched_text(given: str) -> str:
+    if not 0 < len(given) <= TEXT_LENGTH_MAX or "\n" in given:
+        raise ValueError(f"must have from 1 to {TEXT_LENGTH_MAX} characters, without a line end")
+    return given
+
+
+#: How far back an answer reaches if the request has no ?since.
+SINCE: Final = "24h"
+Since = Annotated[
+    str, Meta(description="an instant, or how long ago it was, like 8h", examples=["8h"]), parsed_by(_since)
+]
+_States = Annotated[
+    str,
+    Meta(description=f"only these states, separated by commas: {', '.join(RunState)}", examples=["failed,missed"]),
+    parsed_by(_states),
+]
+
+
+class HistoryQuery(Query):
+    """Which runs to list.
+
+    node: only runs with an attempt on this node
+    """
+
+    state: _States = ""
+    after: After | None = None
+    limit: Limit = 100
+    job: OnlyJob | None = None
+    since: Since = SINCE
+    until: QueryInstant | None = None
+    node: Annotated[str, Meta(examples=["n1"])] = ""
+
+
+class CopyQuery(Query):
+    """Which rows to copy.
+
+    limit: maximum number of rows
+    """
+
+    after: After | None = None
+    since: QueryInstant | None = msgspec.field(default=None, name="from")
+    until: QueryInstant | None = msgspec.field(default=None, name="to")
+    limit: Annotated[int, Meta(ge=1, le=ROWS_PER_COPY_MAX)] = 100
+
+
+class SearchQuery(Query):
+    """Which lines to find.
+
+    text: the exact text to find
+    limit: maximum number of lines
+    job: only jobs with this name; * stands for any text
+    """
+
+    text: Annotated[str, parsed_by(_searched_text)]
+    limit: Limit = 100
+    since: Since = SINCE
+    job: Annotated[str, Meta(examples=["etl-*"])] = "*"
+
+
+class WeeksQuery(Query):
+    """Which weeks to show.
+
+    days: how many days
+    """
+
+    days: Annotated[int, Meta(ge=1, le=3_660)] = 28
+
+
+class SlotQuery(Query):
+    """Which slot to explain.
+
+    at: an instant, a time of day like 02:00, or how long ago it was, like 8h
+    """
+
+    at: Annotated[str, Meta(examples=["02:00"])] = ""
+
+
+class ReportQuery(Query):
+    """The period of a report."""
+
+    since: Since = SINCE
+
+
+LIST: Final = Endpoint[HistoryQuery, History]("listHistory", "GET", "/v1/history", Scope.READ, reads=Reads.ONCE)
+COPY: Final = Endpoint[CopyQuery, HistoryCopy]("copyHistory", "GET", "/v1/history/rows", Scope.READ, reads=Reads.ONCE)
+SEARCH_LOGS: Final = Endpoint[SearchQuery, FoundLines]("searchLogs", "GET", "/v1/logs", Scope.READ, reads=Reads.ONCE)
+WEEKS: Final = Endpoint[WeeksQuery, JobHistory](
+    "getJobHistory", "GET", f"{JOB}/history", Scope.READ, reads=Reads.ONCE, path_parameters={"name": OF_JOB}
+)
+EXPLAIN_SLOT: Final = Endpoint[SlotQuery, SlotExplanation](
+    "explainSlot", "GET", f"{JOB}/slot", Scope.READ, reads=Reads.ONCE, path_parameters={"name": OF_JOB}
+)
+REPORT: Final = Endpoint[ReportQuery, Report]("getReport", "GET", "/v1/report", Scope.READ, reads=Reads.ONCE)

@@ -1,15 +1,14 @@
 """Alerts: open problems, and the channels that send alerts about them."""
 
-from __future__ import annotations
+from typing import Annotated, Final, TypedDict
 
-from typing import Final
-
-from peercron.api.field_types import Count, DurationOrSeconds, Instant, JsonObject
+from peercron.api.endpoint import Endpoint, NoQuery, Reads
+from peercron.api.field_types import Count, DurationOrSeconds, Instant, JsonObject, ValueOf, must_be
 from peercron.core.model.alerts import ChannelKind, ProblemKind
-from peercron.http.openapi.operation import Operation
+from peercron.core.model.tokens import Scope
 
 
-class Alert(JsonObject):
+class Alert(TypedDict):
     """An open problem.
 
     subject: key of the job or queue, or name of the node or cluster
@@ -19,7 +18,7 @@ class Alert(JsonObject):
     waiting: channels that will be notified soon
     """
 
-    problem: ProblemKind
+    problem: ValueOf[ProblemKind]
     subject: str
     since: Instant
     last: Instant
@@ -30,7 +29,7 @@ class Alert(JsonObject):
     waiting: list[str]
 
 
-class SilenceView(JsonObject):
+class SilenceView(TypedDict):
     """A silence: until it ends, no alerts are sent about the jobs, nodes and queues that match its pattern.
 
     pattern: name of a job, node or queue; * stands for any text
@@ -52,7 +51,7 @@ class SilenceBody(JsonObject):
     why: str = ""
 
 
-class SilenceSet(JsonObject):
+class SilenceSet(TypedDict):
     """A silence that has begun or ended.
 
     until: end of the silence; null: it has ended
@@ -62,7 +61,7 @@ class SilenceSet(JsonObject):
     until: Instant | None
 
 
-class AlertList(JsonObject):
+class AlertList(TypedDict):
     """Open problems, the oldest first.
 
     cluster: channels for problems of the cluster, its nodes and its queues
@@ -75,10 +74,20 @@ class AlertList(JsonObject):
     outage_told: bool
 
 
-class ChannelNames(JsonObject):
+class ChannelNames(TypedDict):
     """Names of channels."""
 
     channels: list[str]
+
+
+def _is_list_of_names(given: object) -> bool:
+    return isinstance(given, list) and all(isinstance(name, str) for name in given)
+
+
+class ChannelNamesBody(JsonObject):
+    """Names of channels."""
+
+    channels: Annotated[list[str], must_be("a list of names of channels", _is_list_of_names)]
 
 
 class ChannelBody(JsonObject):
@@ -91,7 +100,7 @@ class ChannelBody(JsonObject):
     timezone: time zone of `digest` and `quiet`; empty: UTC
     """
 
-    kind: ChannelKind
+    kind: ChannelKind | None = ChannelKind.MAIL
     target: str = ""
     file: str = ""
     digest: str = ""
@@ -99,7 +108,7 @@ class ChannelBody(JsonObject):
     timezone: str = ""
 
 
-class ChannelView(JsonObject):
+class ChannelView(TypedDict):
     """A channel.
 
     waiting: number of notices that are still to be sent
@@ -108,7 +117,7 @@ class ChannelView(JsonObject):
     """
 
     name: str
-    kind: ChannelKind
+    kind: ValueOf[ChannelKind]
     target: str
     file: str
     digest: str
@@ -121,19 +130,19 @@ class ChannelView(JsonObject):
     dropped: Count
 
 
-class ChannelList(JsonObject):
+class ChannelList(TypedDict):
     """Channels in order of name."""
 
     channels: list[ChannelView]
 
 
-class ChannelDeleted(JsonObject):
+class ChannelDeleted(TypedDict):
     """The name of the channel that was deleted."""
 
     deleted: str
 
 
-class ChannelTested(JsonObject):
+class ChannelTested(TypedDict):
     """The result of a test message.
 
     node: the node that tried to send the message
@@ -146,12 +155,13 @@ class ChannelTested(JsonObject):
     answer: str
 
 
-OPERATIONS: Final = {
-    "GET /v1/alerts": Operation("listAlerts", {200: AlertList}),
-    "POST /v1/alerts:silence": Operation("silenceAlerts", {200: SilenceSet}, body=SilenceBody),
-    "PUT /v1/alerts/cluster": Operation("routeAlerts", {200: ChannelNames}, body=ChannelNames),
-    "GET /v1/channels": Operation("listChannels", {200: ChannelList}),
-    "PUT /v1/channels/{name}": Operation("setChannel", {200: ChannelView}, body=ChannelBody),
-    "DELETE /v1/channels/{name}": Operation("deleteChannel", {200: ChannelDeleted}),
-    "POST /v1/channels/{name}:test": Operation("testChannel", {200: ChannelTested}),
-}
+_CHANNEL: Final = "/v1/channels/{name}"
+LIST_ALERTS: Final = Endpoint[NoQuery, AlertList]("listAlerts", "GET", "/v1/alerts", Scope.READ, reads=Reads.ONCE)
+SILENCE: Final = Endpoint[SilenceBody, SilenceSet]("silenceAlerts", "POST", "/v1/alerts:silence", Scope.JOBS)
+ROUTE: Final = Endpoint[ChannelNamesBody, ChannelNames]("routeAlerts", "PUT", "/v1/alerts/cluster", Scope.ADMIN)
+LIST_CHANNELS: Final = Endpoint[NoQuery, ChannelList](
+    "listChannels", "GET", "/v1/channels", Scope.READ, reads=Reads.ONCE
+)
+PUT_CHANNEL: Final = Endpoint[ChannelBody, ChannelView]("setChannel", "PUT", _CHANNEL, Scope.ADMIN)
+DELETE_CHANNEL: Final = Endpoint[NoQuery, ChannelDeleted]("deleteChannel", "DELETE", _CHANNEL, Scope.ADMIN)
+TEST_CHANNEL: Final = Endpoint[NoQuery, ChannelTested]("testChannel", "POST", f"{_CHANNEL}:test", Scope.ADMIN)
