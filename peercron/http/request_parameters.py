@@ -28,8 +28,6 @@ from peercron.units import parse_duration_ms, parse_instant_ms
 READ_PARAMETERS = frozenset({"consistency"})
 BLOCKING_PARAMETERS = READ_PARAMETERS | {"index", "wait"}
 DEFAULT_NAMESPACE = "default"
-#: Query parameters that select among jobs, in the order in which `json_rows.chosen_jobs` takes them.
-JOB_FILTERS = ("namespace", "owner", "tag")
 _ETAG = re.compile(r'(?:W/)?"(\d{1,18})"|(\d{1,18})')
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]

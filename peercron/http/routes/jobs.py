@@ -52,7 +52,6 @@ from peercron.jobspec.params import read_params
 from peercron.jobspec.parse import JobSpec, read_job
 from peercron.jobspec.render import render_job
 
-JOB = api.JOB
 #: Marks a pause without a duration. Such a pause lasts until somebody resumes the job.
 _NO_END = -1
 #: Lowest feature level at which the state records who paused a job.
