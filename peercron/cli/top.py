@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from threading import Event, Thread
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -24,6 +24,9 @@ from peercron.clock import SystemClock
 from peercron.errors import Busy, NoLeader, PeercronError, Unreachable
 
 if TYPE_CHECKING:
+    from peercron.api.jobs import Explanation
+    from peercron.api.members import MemberView
+    from peercron.api.overview import JobSummaries, JobSummary, Overview
     from peercron.cli.top_job_list import Action, JobList
     from peercron.client import Connection
 
@@ -64,7 +67,9 @@ def top(once: bool, every: float) -> int:
     """
     options = options_of()
     source = OverviewSource(options)
-    if not options.for_people:
+    if options.output == "name":
+        print_record(options, source.fetch(ROWS_ONCE)[1]["status"], (), name="cluster")
+    elif not options.for_people:
         print_record(options, source.fetch(ROWS_ONCE)[1], ())
     elif once or not (sys.stdout.isatty() and uses_colors(options)):
         _print_once(options, *source.fetch(ROWS_ONCE))
@@ -81,7 +86,7 @@ class OverviewSource:
         #: The addresses from --addr, and those of the members. The node that answered last comes first.
         self.addresses = list(options.addresses)
 
-    def fetch(self, rows: int) -> tuple[str, dict[str, Any]]:
+    def fetch(self, rows: int) -> tuple[str, Overview]:
         """Return the address that answered, and the overview. Raises the last error if no node has sent an overview."""
         last: PeercronError = Unreachable()
         for _ in range(len(self.addresses)):
@@ -95,23 +100,24 @@ class OverviewSource:
                 return self.addresses[0], overview
         raise last
 
-    def fetch_jobs(self) -> list[dict[str, Any]]:
+    def fetch_jobs(self) -> list[JobSummary]:
         """Return a short row for each job, from the node that has answered last.
 
         Returns an empty list if that node runs a release before 0.3.0.
         """
         try:
-            answer = self._connection(self.addresses[0]).request("GET", JOBS, params={"consistency": "stale"}).json
+            answer: JobSummaries = (
+                self._connection(self.addresses[0]).request("GET", JOBS, params={"consistency": "stale"}).json
+            )
         except PeercronError as error:
             if error.code == "not_found":
                 return []
             raise
-        jobs: list[dict[str, Any]] = answer["jobs"]
-        return jobs
+        return answer["jobs"]
 
-    def _fetch_from(self, address: str, rows: int) -> dict[str, Any]:
+    def _fetch_from(self, address: str, rows: int) -> Overview:
         params = {"limit": rows, "consistency": "stale"}
-        overview: dict[str, Any] = self._connection(address).request("GET", PATH, params=params).json
+        overview: Overview = self._connection(address).request("GET", PATH, params=params).json
         return overview
 
     def _connection(self, address: str) -> Connection:
@@ -120,13 +126,13 @@ class OverviewSource:
         like = self._options.connection()
         return Connection((address,), min(ASK_S, like.timeout_s), like.token, like.ca_file)
 
-    def _add_members(self, members: list[dict[str, Any]]) -> None:
+    def _add_members(self, members: list[MemberView]) -> None:
         scheme = self.addresses[0].partition("://")[0]
         found = [f"{scheme}://{row['http']}" for row in members if row.get("http")]
         self.addresses += [address for address in found if address not in self.addresses]
 
 
-def _print_once(options: Options, address: str, overview: dict[str, Any]) -> None:
+def _print_once(options: Options, address: str, overview: Overview) -> None:
     from rich.console import Console
 
     from peercron.cli.top_screen import draw
@@ -145,8 +151,8 @@ class _Poller(Thread):
         super().__init__(name="top", daemon=True)
         self._source, self._every_s, self._clock = source, every_s, SystemClock()
         #: The result of the last successful fetch: the address of the node, and the overview that it sent.
-        self.latest: tuple[str, dict[str, Any]] | None = None
-        self.jobs: list[dict[str, Any]] = []
+        self.latest: tuple[str, Overview] | None = None
+        self.jobs: list[JobSummary] = []
         self._next_jobs_s = 0.0
         #: Why the last fetch failed, or "" if it succeeded.
         self.error = ""
@@ -205,7 +211,8 @@ def _ask_cluster(options: Options, jobs: JobList, action: Action) -> None:
     try:
         connection = options.connection()
         if action.verb == "why":
-            jobs.text, jobs.line = [name, "", *connection.request("GET", f"{path}/explain").json["why"]], 0
+            explanation: Explanation = connection.request("GET", f"{path}/explain").json
+            jobs.text, jobs.line = [name, "", *explanation["why"]], 0
         elif action.verb == "log":
             run = next(row["last"]["run"] for row in jobs.rows if row["key"] == action.job and row["last"])
             output = connection.request("GET", f"{resource_path('runs', run)}/log").body.decode(errors="replace")

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.cli.output import relative_time, short_name
 from peercron.core.model.runs import RunState
 from peercron.units import parse_instant_ms
 
-Row = Mapping[str, Any]
+if TYPE_CHECKING:
+    from peercron.api.overview import JobSummary
 
 #: Outcome of a slot -> its symbol in the list.
 SIGNS: Final = {"succeeded": "✓", "failed": "✕", "timed_out": "T", "lost": "?", "missed": "M", "cancelled": "C"}
@@ -57,7 +58,7 @@ def keys_of(pressed: bytes) -> list[str]:
 class JobList:
     """The state of the job list: its rows, the search, the selection, and any text that is shown in place of it."""
 
-    rows: Sequence[Row] = ()
+    rows: Sequence[JobSummary] = ()
     search: str = ""
     is_typing: bool = False
     #: The selected job, as "namespace/name". Empty: the first job.
@@ -71,7 +72,7 @@ class JobList:
     note: str = ""
 
     @property
-    def found(self) -> list[Row]:
+    def found(self) -> list[JobSummary]:
         """The jobs that match the search: first the failing ones, then the others, each group sorted by name."""
         rows = [row for row in self.rows if self.search.lower() in row["key"].lower()]
         return sorted(rows, key=lambda row: (not is_failing(row), row["key"]))
@@ -114,8 +115,8 @@ class JobList:
         elif len(key) == 1 and key.isprintable():
             self.search += key
 
-    def _act(self, key: str, row: Row, asked: str) -> Action | None:
-        job = str(row["key"])
+    def _act(self, key: str, row: JobSummary, asked: str) -> Action | None:
+        job = row["key"]
         self.selected = job
         if key == "r" and asked != job:
             self.asked, self.note = job, f"press r again to run {short_name(job)} now"
@@ -124,11 +125,11 @@ class JobList:
         return Action(verbs[key], job) if key in verbs else None
 
 
-def is_failing(row: Row) -> bool:
+def is_failing(row: JobSummary) -> bool:
     return row["last"] is not None and row["last"]["outcome"] in BAD
 
 
-def cells_of(row: Row, at_ms: int) -> tuple[str, str, str, str]:
+def cells_of(row: JobSummary, at_ms: int) -> tuple[str, str, str, str]:
     """Return a job as the list shows it: name, next slot, symbols for recent outcomes, and the last outcome."""
     upcoming = (
         relative_time(parse_instant_ms(row["next"]) - at_ms) if row["next"] else "paused" if row["paused"] else "–"
@@ -142,4 +143,4 @@ def cells_of(row: Row, at_ms: int) -> tuple[str, str, str, str]:
         ended = relative_time(parse_instant_ms(row["last"]["at"]) - at_ms)
         is_fine = row["last"]["outcome"] == RunState.SUCCEEDED
         last = ended if is_fine else f"{row['last']['outcome'].replace('_', ' ')} {ended}: {row['last']['reason']}"
-    return short_name(str(row["key"])), upcoming, signs, last
+    return short_name(row["key"]), upcoming, signs, last

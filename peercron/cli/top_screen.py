@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
 
 from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
 from peercron.cli.members import COLUMNS
-from peercron.cli.output import relative_time, short_duration, short_name, style_of
+from peercron.cli.output import Column, R, relative_time, short_duration, short_name, style_of
 from peercron.cli.top_job_list import HELP, JobList, cells_of, is_failing
 from peercron.text.control_characters import printable
 from peercron.units import counted, parse_instant_ms
 
-Row = Mapping[str, Any]
-Column = tuple[str, Callable[[Row], str]]
+if TYPE_CHECKING:
+    from peercron.api.locks import LockView
+    from peercron.api.members import MemberView
+    from peercron.api.overview import ComingSlot, LiveAttempt, Overview
+    from peercron.api.queues import QueueView
+    from peercron.api.streams import EventView
+
 
 #: If the terminal has at least this width, tables stand side by side.
 WIDE = 100
@@ -28,7 +33,7 @@ TABLE_LINES = 2
 _HIDDEN_KEYS = ("id", "at", "kind", "what", "name", "run", "token", "reason_code")
 
 
-def draw_to_fit(latest: tuple[str, Row] | None, error: str, width: int, height: int) -> RenderableType:
+def draw_to_fit(latest: tuple[str, Overview] | None, error: str, width: int, height: int) -> RenderableType:
     """Draw the screen for a terminal of this size.
 
     Args:
@@ -48,7 +53,9 @@ def draw_to_fit(latest: tuple[str, Row] | None, error: str, width: int, height: 
     return Group(warning, screen) if warning is not None else screen
 
 
-def draw_jobs(latest: tuple[str, Row] | None, jobs: JobList, error: str, width: int, height: int) -> RenderableType:
+def draw_jobs(
+    latest: tuple[str, Overview] | None, jobs: JobList, error: str, width: int, height: int
+) -> RenderableType:
     """Draw the list of jobs, or the text that is shown instead of the list, for a terminal of this size."""
     if latest is None:
         return draw_to_fit(latest, error, width, height)
@@ -82,7 +89,7 @@ def _job_table(jobs: JobList, at_ms: int, room: int) -> Table:
     return table
 
 
-def draw(address: str, overview: Row, *, rows: int, width: int = 0) -> RenderableType:
+def draw(address: str, overview: Overview, *, rows: int, width: int = 0) -> RenderableType:
     """Draw the header, and tables of at most `rows` rows. If `width` >= WIDE, the tables are drawn side by side."""
     at_ms, counts = parse_instant_ms(overview["at"]), overview["counts"]
     tables = [
@@ -105,7 +112,7 @@ def draw(address: str, overview: Row, *, rows: int, width: int = 0) -> Renderabl
     return Group(*parts)
 
 
-def _head(address: str, overview: Row) -> list[RenderableType]:
+def _head(address: str, overview: Overview) -> list[RenderableType]:
     status = overview["status"]
     health = "healthy" if status.get("healthy") else "degraded" if status["leader"] else "no leader"
     summary = Text.assemble(
@@ -123,15 +130,15 @@ def _head(address: str, overview: Row) -> list[RenderableType]:
     return [summary, Text(f"as seen by {address} at {overview['at']}", style="dim"), *notes, Text()]
 
 
-def _members(members: Sequence[Row]) -> Table:
+def _members(members: Sequence[MemberView]) -> Table:
     shown = ("NODE", "DC", "ROLE", "STATE", "BEHIND", "RTT", "CLOCK", "RUNNING", "VERSION")
-    columns: list[Any] = [(column.title, column.text) for column in COLUMNS if column.title in shown]
+    columns: list[Any] = [column for column in COLUMNS if column.title in shown]
     return _table("", columns, members, len(members))
 
 
-def _table(title: str, columns: Sequence[Column], rows: Sequence[Row], rows_max: int) -> Table:
+def _table(title: str, columns: Sequence[Column[R]], rows: Sequence[R], rows_max: int) -> Table:
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="dim", title_justify="left")
-    for place, (name, _) in enumerate(columns):
+    for place, name in enumerate(column.title for column in columns):
         # The title of the table replaces the title of its first column.
         table.add_column(
             Text(title or name, "bold") if place == 0 else name,
@@ -140,7 +147,7 @@ def _table(title: str, columns: Sequence[Column], rows: Sequence[Row], rows_max:
             min_width=len(title) if place == 0 else None,
         )
     for row in rows[:rows_max]:
-        texts = [printable(text_of(row)) for _, text_of in columns]
+        texts = [printable(column.text(row)) for column in columns]
         table.add_row(*(Text(text, style=style_of(text)) for text in texts))
     return table
 
@@ -153,53 +160,53 @@ def _side_by_side(left: Table, right: Table) -> Table:
     return grid
 
 
-def _runs(at_ms: int) -> Sequence[Column]:
+def _runs(at_ms: int) -> Sequence[Column[LiveAttempt]]:
     return (
-        ("JOB", lambda row: short_name(row["job"])),
-        ("NODE", lambda row: row["node"]),
-        ("STATE", lambda row: row["state"]),
-        ("FOR", lambda row: short_duration(max(0, at_ms - parse_instant_ms(row["since"])))),
-        ("TRY", lambda row: str(row["attempt"])),
+        Column("JOB", lambda row: short_name(row["job"])),
+        Column("NODE", lambda row: row["node"]),
+        Column("STATE", lambda row: row["state"]),
+        Column("FOR", lambda row: short_duration(max(0, at_ms - parse_instant_ms(row["since"])))),
+        Column("TRY", lambda row: str(row["attempt"])),
     )
 
 
-def _next_slots(at_ms: int) -> Sequence[Column]:
+def _next_slots(at_ms: int) -> Sequence[Column[ComingSlot]]:
     return (
-        ("JOB", lambda row: short_name(row["job"])),
-        ("WHEN", lambda row: relative_time(parse_instant_ms(row["at"]) - at_ms)),
+        Column("JOB", lambda row: short_name(row["job"])),
+        Column("WHEN", lambda row: relative_time(parse_instant_ms(row["at"]) - at_ms)),
     )
 
 
-_QUEUES: Sequence[Column] = (
-    ("QUEUE", lambda row: short_name(f"{row['namespace']}/{row['name']}")),
-    ("ITEMS", lambda row: str(row["items"])),
-    ("READY", lambda row: str(row["ready"])),
-    ("IN FLIGHT", lambda row: str(row["in_flight"])),
-    ("DEAD", lambda row: str(row["dead"])),
+_QUEUES: Sequence[Column[QueueView]] = (
+    Column("QUEUE", lambda row: short_name(f"{row['namespace']}/{row['name']}")),
+    Column("ITEMS", lambda row: str(row["items"])),
+    Column("READY", lambda row: str(row["ready"])),
+    Column("IN FLIGHT", lambda row: str(row["in_flight"])),
+    Column("DEAD", lambda row: str(row["dead"])),
 )
 
 
-def _locks(at_ms: int) -> Sequence[Column]:
-    def held(row: Row) -> str:
+def _locks(at_ms: int) -> Sequence[Column[LockView]]:
+    def held(row: LockView) -> str:
         since = [parse_instant_ms(holder["since"]) for holder in row["holders"] if holder["since"]]
         return short_duration(max(0, at_ms - min(since))) if since else "–"
 
     return (
-        ("LOCK", lambda row: short_name(f"{row['namespace']}/{row['name']}")),
-        ("HOLDER", lambda row: ", ".join(holder["owner"] for holder in row["holders"]) or "–"),
-        ("FOR", held),
-        ("WAIT", lambda row: str(row["waiting"])),
+        Column("LOCK", lambda row: short_name(f"{row['namespace']}/{row['name']}")),
+        Column("HOLDER", lambda row: ", ".join(holder["owner"] for holder in row["holders"]) or "–"),
+        Column("FOR", held),
+        Column("WAIT", lambda row: str(row["waiting"])),
     )
 
 
-def _details(row: Row) -> str:
+def _details(row: EventView) -> str:
     return "  ".join(f"{key}={value}" for key, value in row.items() if key not in _HIDDEN_KEYS and value != "")
 
 
-_EVENTS: Sequence[Column] = (
-    ("AT", lambda row: (row["at"] or "–")[11:19]),
-    ("KIND", lambda row: row["kind"]),
-    ("WHAT", lambda row: row["what"]),
-    ("NAME", lambda row: short_name(row["name"])),
-    ("MORE", _details),
+_EVENTS: Sequence[Column[EventView]] = (
+    Column("AT", lambda row: (row["at"] or "–")[11:19]),
+    Column("KIND", lambda row: row["kind"]),
+    Column("WHAT", lambda row: row["what"]),
+    Column("NAME", lambda row: short_name(row["name"])),
+    Column("MORE", _details),
 )

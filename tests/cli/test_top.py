@@ -228,3 +228,7 @@ def test_without_jobs_no_key_begins_a_hidden_search(shell: Shell) -> None:
         os.write(end, b"q")
         until(end, b"\x1b[?1049l")
         assert process.wait(SEEN_S) == 0
+
+
+def test_the_name_of_the_overview_is_that_of_the_cluster(shell: Shell) -> None:
+    assert shell.ok("top", "-o", "name") == shell.json("status")["cluster"] + "\n"

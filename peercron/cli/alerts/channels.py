@@ -63,10 +63,11 @@ def set_channel(name: str, kind: str, target: str, file: str, digest: str, quiet
     a PagerDuty account in the EU, TARGET is https://events.eu.pagerduty.com/v2/enqueue.
     """
     from peercron.api import alerts as api
+    from peercron.client.request_encoding import checked_name
 
     options = options_of()
     body = api.ChannelBody(ChannelKind(kind), target, file, digest, quiet_hours, timezone)
-    row = options.call(api.PUT_CHANNEL, body, {"name": name})
+    row = options.call(api.PUT_CHANNEL, body, {"name": checked_name("channel", name)})
     print_record(options, row, [("channel", f"{row['name']}: {row['kind']}")])
 
 
@@ -80,9 +81,10 @@ def test_channel(name: str) -> int:
     """
     from peercron.api import alerts as api
     from peercron.api.endpoint import NoQuery
+    from peercron.client.request_encoding import checked_name
 
     options = options_of()
-    answer = options.call(api.TEST_CHANNEL, NoQuery(), {"name": name}, answer_s=ANSWER_S)
+    answer = options.call(api.TEST_CHANNEL, NoQuery(), {"name": checked_name("channel", name)}, answer_s=ANSWER_S)
     if options.for_people:
         print_message(options, f"{'sent' if answer['sent'] else 'not sent'} by {answer['node']}: {answer['answer']}")
     else:

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from peercron.cli.output import short_name
 from peercron.units import counted
 
-Rows = Sequence[Mapping[str, Any]]
+if TYPE_CHECKING:
+    from peercron.api.jobs import JobView, LedgerEntry
+    from peercron.api.runs import RunView
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +85,7 @@ class LedgerCheck:
             yield f"{len(slots)} {problem}{': ' + ', '.join(slots[:10]) if slots else ''}"
 
     def leave_out_changed(
-        self, jobs: Sequence[SampleJob], before: Mapping[str, Any], now: Mapping[str, Any]
+        self, jobs: Sequence[SampleJob], before: Mapping[str, JobView], now: Mapping[str, JobView]
     ) -> list[SampleJob]:
         """Return the sample jobs that are unchanged. Record which jobs the user has changed, removed or added.
 
@@ -98,13 +100,15 @@ class LedgerCheck:
         self.added = [short_name(key) for key in now if key not in before]
         return [job for job in jobs if job.name not in self.changed]
 
-    def add_unfinished(self, runs: Rows) -> None:
+    def add_unfinished(self, runs: Sequence[RunView]) -> None:
         """Record runs that have not ended. Call this before `check_job`, or their slots count as missing."""
         for run in runs:
             reason = f": {run['reason']}" if run["reason"] else ""
             self.unfinished.append(f"{short_name(run['job'])} {run['slot']} ({run['state']}{reason})")
 
-    def check_job(self, job: SampleJob, entries: Rows, *, after_ms: int, through_ms: int, kept: int) -> None:
+    def check_job(
+        self, job: SampleJob, entries: Sequence[LedgerEntry], *, after_ms: int, through_ms: int, kept: int
+    ) -> None:
         """Check the ledger entries of one job. Runs that were started by hand do not count.
 
         Args:

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING
 
 from peercron.cli.output import short_name
 from peercron.units import parse_instant_ms
 
+if TYPE_CHECKING:
+    from peercron.api.runs import AttemptView, RunView
 
-def start_of(attempt: dict[str, Any]) -> str:
+
+def start_of(attempt: AttemptView) -> str:
     """Return the start time of an attempt. Falls back to its end time, then to the time of its assignment."""
     return str(attempt["started_at"] or attempt["finished_at"] or attempt["assigned_at"])
 
 
-def attempt_line(run: dict[str, Any], attempt: dict[str, Any]) -> str:
+def attempt_line(run: RunView, attempt: AttemptView) -> str:
     """Return one line: start, node, job, outcome, delay after the slot, and the first line of the output.
 
     If another attempt followed, the line ends with the reason why this attempt failed, and not with the output.

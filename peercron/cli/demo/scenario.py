@@ -11,10 +11,11 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from threading import Event
 from types import FrameType
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
@@ -27,6 +28,11 @@ from peercron.clock import SystemClock
 from peercron.core.limits import LEDGER_KEPT_PER_JOB
 from peercron.units import format_instant, parse_instant_ms
 from peercron.version import __version__
+
+if TYPE_CHECKING:
+    from peercron.api.cluster import Status
+    from peercron.api.jobs import JobList, JobView, Ledger
+    from peercron.api.runs import RunList, RunView
 
 #: How long to wait until all nodes are ready, or until there is a new leader.
 START_S = 60.0
@@ -141,7 +147,7 @@ class Scenario:
             SampleJob(once | common, at_ms=at_ms),
         ]
 
-    def _apply(self, jobs: list[SampleJob]) -> dict[str, Any]:
+    def _apply(self, jobs: list[SampleJob]) -> dict[str, JobView]:
         """Create the jobs. Returns all jobs of the cluster by key."""
         self._connection().request("POST", "/v1/apply", {"version": 1, "jobs": [job.definition for job in jobs]})
         return self._jobs()
@@ -199,24 +205,25 @@ class Scenario:
         self.restart_at_s[killed.name] = restart_at_s
         killed_s = self.clock.monotonic()
         others = [node for node in self.demo_nodes if node.alive]
-        status: dict[str, Any] = {}
+        led: list[Status] = []
 
         def has_new_leader() -> bool:
-            answers = (node.get("/v1/status") for node in others)
-            status.update(
-                next((each for each in answers if each and each["leader"] and each["term"] > before["term"]), {})
+            answers: Iterator[Status | None] = (node.get("/v1/status") for node in others)
+            led.extend(
+                islice((each for each in answers if each and each["leader"] and each["term"] > before["term"]), 1)
             )
-            return bool(status)
+            return bool(led)
 
         self._wait_for(has_new_leader, START_S, "another leader", LEADER_POLL_S)
         after_ms = round((self.clock.monotonic() - killed_s) * 1_000)
-        self.takeovers.append(Takeover(killed.name, status["leader"], status["term"], after_ms))
-        self._print(f"{self._now()}  {status['leader']} leads term {status['term']}, {after_ms} ms after the kill")
+        leader, term = led[0]["leader"] or "", led[0]["term"]
+        self.takeovers.append(Takeover(killed.name, leader, term, after_ms))
+        self._print(f"{self._now()}  {leader} leads term {term}, {after_ms} ms after the kill")
 
     def _print_attempts(self) -> None:
         """Print a line for each attempt that has ended since the last call."""
         for node in self.demo_nodes:
-            answer = node.get("/v1/runs?limit=200&consistency=stale") if node.alive else None
+            answer: RunList | None = node.get("/v1/runs?limit=200&consistency=stale") if node.alive else None
             if answer is not None:
                 break
         else:
@@ -230,7 +237,7 @@ class Scenario:
 
     # Methods for the end of the demo: they check the ledger and print the result.
 
-    def _check_ledger(self, jobs: list[SampleJob], before: dict[str, Any]) -> LedgerCheck:
+    def _check_ledger(self, jobs: list[SampleJob], before: dict[str, JobView]) -> LedgerCheck:
         """Pause the sample jobs, wait up to FINISH_S for their active runs, and check the ledger.
 
         Jobs that the user has changed during the demo are left out.
@@ -248,22 +255,22 @@ class Scenario:
         self._print_attempts()
         created_ms = max(parse_instant_ms(job["created_at"]) for job in before.values())
         for job in jobs:
-            entries = self._connection().request("GET", f"/v1/jobs/{job.name}/ledger").json["ledger"]
-            check.check_job(job, entries, after_ms=created_ms, through_ms=through_ms, kept=LEDGER_KEPT_PER_JOB)
+            ledger: Ledger = self._connection().request("GET", f"/v1/jobs/{job.name}/ledger").json
+            check.check_job(job, ledger["ledger"], after_ms=created_ms, through_ms=through_ms, kept=LEDGER_KEPT_PER_JOB)
         return check
 
-    def _active_runs(self, sample_jobs: list[SampleJob]) -> list[dict[str, Any]]:
+    def _active_runs(self, sample_jobs: list[SampleJob]) -> list[RunView]:
         jobs = self._jobs()
         present = [job for job in sample_jobs if job.key in jobs]
         if not any(jobs[job.key]["running"] or jobs[job.key]["queued"] for job in present):
             return []
         paths = [f"/v1/jobs/{job.name}/runs" for job in present]
-        runs = [run for path in paths for run in self._connection().request("GET", path).json["runs"]]
-        return [run for run in runs if run["finished_at"] is None]
+        pages: list[RunList] = [self._connection().request("GET", path).json for path in paths]
+        return [run for page in pages for run in page["runs"] if run["finished_at"] is None]
 
-    def _jobs(self) -> dict[str, Any]:
-        jobs = self._connection().request("GET", "/v1/jobs").json["jobs"]
-        return {f"{job['namespace']}/{job['name']}": job for job in jobs}
+    def _jobs(self) -> dict[str, JobView]:
+        page: JobList = self._connection().request("GET", "/v1/jobs").json
+        return {f"{job['namespace']}/{job['name']}": job for job in page["jobs"]}
 
     def _report(self, check: LedgerCheck) -> int:
         """Print the result, and return the exit code."""
@@ -291,8 +298,8 @@ class Scenario:
     def _connection(self) -> Connection:
         return Connection([node.url for node in self.demo_nodes if node.alive], timeout_s=15.0)
 
-    def _status(self) -> dict[str, Any]:
-        status: dict[str, Any] = self._connection().request("GET", "/v1/status").json
+    def _status(self) -> Status:
+        status: Status = self._connection().request("GET", "/v1/status").json
         return status
 
     def _wait_for(self, condition: Callable[[], bool], timeout_s: float, what: str, pause_s: float = 0.05) -> None:

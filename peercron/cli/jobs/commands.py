@@ -22,7 +22,6 @@ from peercron.cli.jobs.jobs_toml import apply, export, plan
 from peercron.cli.options import Options, common, confirm, duration, name_and_value, options_of, yes_option
 from peercron.cli.output import (
     Column,
-    Row,
     format_instant,
     print_message,
     print_pages,
@@ -43,6 +42,7 @@ if TYPE_CHECKING:
     from peercron.api.endpoint import Endpoint, In
     from peercron.api.health_checks import HealthList
     from peercron.api.jobs import JobView, Slot, Slots
+    from peercron.api.overview import UpcomingMinute, UpcomingSlots
     from peercron.api.runs import RunList
     from peercron.api.slice_mode import SliceEntry, Slices
 
@@ -197,9 +197,9 @@ def next_slots(name: str | None, count: int) -> None:
 
 
 def _crowded_minutes(options: Options, count: int) -> None:
-    answer = options.get("/v1/overview/slots")
+    answer: UpcomingSlots = options.get("/v1/overview/slots")
     minutes = sorted(answer["minutes"], key=lambda row: (-row["slots"], row["at"]))[:count]
-    columns = (
+    columns: tuple[Column[UpcomingMinute], ...] = (
         Column("MINUTE", lambda row: format_instant(row["at"], options)),
         Column("SLOTS", lambda row: str(row["slots"])),
         Column("JOBS", lambda row: ", ".join(map(short_name, row["jobs"])) + ("…" if _has_more(row) else "")),
@@ -207,8 +207,8 @@ def _crowded_minutes(options: Options, count: int) -> None:
     print_rows(options, minutes, columns, name="at")
 
 
-def _has_more(minute: Row) -> bool:
-    return int(minute["slots"]) > len(minute["jobs"])
+def _has_more(minute: UpcomingMinute) -> bool:
+    return minute["slots"] > len(minute["jobs"])
 
 
 @job.command()

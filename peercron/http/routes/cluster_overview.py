@@ -5,24 +5,22 @@ from __future__ import annotations
 import asyncio
 import heapq
 from itertools import islice
-from typing import Any, Final
+from typing import Final
 
 from aiohttp import web
 
+from peercron.api import overview as api
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.tokens import Scope
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.views import json_rows as views
+from peercron.http.endpoints import serves
 from peercron.http.interfaces import CLOCK, node_of
-from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_integer
-from peercron.http.response import json_response
+from peercron.http.request_parameters import fresh_state
 from peercron.http.routes.events import event_view
 from peercron.http.routes.locks import lock_view
 from peercron.http.routes.queues import queue_view
 from peercron.node.cooperative_iteration import iterate_cooperatively
 
-ROWS: Final = 10
-ROWS_MAX: Final = 100
 #: Finding the next slots means a search through all jobs, so its result is reused for this time.
 NEXT_SLOTS_REUSED_S: Final = 1.0
 
@@ -50,26 +48,25 @@ class NextSlots:
 NEXT_SLOTS: web.AppKey[NextSlots] = web.AppKey("next_slots", NextSlots)
 
 
-async def overview(request: web.Request) -> web.Response:
+@serves(api.OVERVIEW)
+async def overview(request: web.Request, query: api.OverviewQuery) -> api.Overview:
     """Show what happens now: members, live attempts, next slots, queues, locks and recent events.
 
     `limit` is the number of rows in each table: the longest queues, the locks with the most waiters, and so on.
     """
-    limit = query_integer(request, "limit", ROWS, low=1, high=ROWS_MAX)
+    limit = query.limit
     state = await fresh_state(request)
     slots = await request.app[NEXT_SLOTS].soonest(state, request.app[CLOCK].monotonic())
-    return json_response(
-        {
-            "at": views.instant(request.app[CLOCK].wall_ms()),
-            "status": node_of(request).status(),
-            "counts": _counts(state),
-            "runs": _live_attempts(state, limit),
-            "coming": [{"job": key, "at": views.instant(at_ms)} for at_ms, key in slots[:limit]],
-            "queues": [queue_view(state, state.queues[key]) for key in _longest_queues(state, limit)],
-            "locks": [lock_view(state, key) | {"line": []} for key in _busiest_locks(state, limit)],
-            "events": [event_view(event) for event in state.event_log.last(limit)] if state.event_log else [],
-        }
-    )
+    return {
+        "at": views.instant(request.app[CLOCK].wall_ms()),
+        "status": node_of(request).status(),
+        "counts": _counts(state),
+        "runs": _live_attempts(state, limit),
+        "coming": [{"job": key, "at": views.instant(at_ms)} for at_ms, key in slots[:limit]],
+        "queues": [queue_view(state, state.queues[key]) for key in _longest_queues(state, limit)],
+        "locks": [{**lock_view(state, key), "line": []} for key in _busiest_locks(state, limit)],
+        "events": [event_view(event) for event in state.event_log.last(limit)] if state.event_log else [],
+    }
 
 
 async def _soonest_slots(state: ClusterState) -> list[tuple[int, str]]:
@@ -80,14 +77,14 @@ async def _soonest_slots(state: ClusterState) -> list[tuple[int, str]]:
         at_ms, job = cursor.next_ms, state.jobs.get(uid)
         if at_ms is None or at_ms < 0 or job is None or job.paused:
             continue
-        if len(soonest) < ROWS_MAX:
+        if len(soonest) < api.ROWS_MAX:
             heapq.heappush(soonest, (-at_ms, job.key))
         elif -at_ms > soonest[0][0]:
             heapq.heapreplace(soonest, (-at_ms, job.key))
     return sorted((-negative_ms, key) for negative_ms, key in soonest)
 
 
-def _counts(state: ClusterState) -> dict[str, int]:
+def _counts(state: ClusterState) -> api.Counts:
     return {
         "jobs": len(state.jobs),
         "runs": len(state.runs),
@@ -99,13 +96,13 @@ def _counts(state: ClusterState) -> dict[str, int]:
     }
 
 
-def _live_attempts(state: ClusterState, limit: int) -> list[dict[str, Any]]:
+def _live_attempts(state: ClusterState, limit: int) -> list[api.LiveAttempt]:
     """Return the live attempts, the oldest first, because an attempt that hangs is one of the oldest."""
     live = [(token, run_id) for runs in state.live_attempts.values() for run_id, token in runs.items()]
     return [_attempt_view(state, run_id) for _, run_id in heapq.nsmallest(limit, live)]
 
 
-def _attempt_view(state: ClusterState, run_id: str) -> dict[str, Any]:
+def _attempt_view(state: ClusterState, run_id: str) -> api.LiveAttempt:
     run = state.runs[run_id]
     attempt = run.attempts[-1]
     return {
@@ -128,6 +125,3 @@ def _busiest_locks(state: ClusterState, limit: int) -> list[str]:
     waited_for = heapq.nlargest(limit, state.lock_waiters, key=lambda key: len(state.lock_waiters[key]))
     held = (key for key in state.lock_grants if key not in state.lock_waiters)
     return [*waited_for, *islice(held, limit - len(waited_for))]
-
-
-ROUTES = (Route("GET", "/v1/overview", overview, Scope.READ, READ_PARAMETERS | {"limit"}),)

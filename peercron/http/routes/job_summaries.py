@@ -6,27 +6,26 @@ import shlex
 from collections.abc import Iterable
 from itertools import islice
 from json import loads
-from typing import Any, Final
+from typing import Final, cast
 
 from aiohttp import web
 
+from peercron.api import overview as api
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import JOBS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, Task
-from peercron.core.model.tokens import Scope
 from peercron.core.queries.packed_runs import unpack_entry
 from peercron.core.queries.runs import duration_of_last_run
 from peercron.core.reasons import words
 from peercron.core.schedule.slots import next_slot
 from peercron.core.views.json_rows import instant, pause_view
+from peercron.http.endpoints import serves
 from peercron.http.interfaces import CLOCK
-from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_integer
-from peercron.http.response import encoded, json_response
+from peercron.http.request_parameters import fresh_state
+from peercron.http.response import encoded_list
 from peercron.jobspec.triggers import render_trigger
-from peercron.node.cooperative_iteration import list_cooperatively
 
 #: Number of past slots in the summary of a job.
 RECENT: Final = 10
@@ -36,40 +35,38 @@ TASK_CHARACTERS_MAX: Final = 100
 WHEN: Final = frozenset({"schedule", "every", "at", "timezone", "when", "on", "webhook"})
 
 
-async def job_summaries(request: web.Request) -> web.Response:
+@serves(api.JOB_SUMMARIES)
+async def job_summaries(request: web.Request, query: api.SummariesQuery) -> api.JobSummaries:
     """List a summary of each job: when it runs, how its last slots ended, and its next slot.
 
     ?names=default/a,ops/b returns only these jobs, so that a client can refresh a part of its list. Unknown names are
     left out. ?limit=N returns only the first N jobs, so that a web page has something to show while it loads the rest.
     """
-    limit = query_integer(request, "limit", JOBS_MAX, low=1, high=JOBS_MAX)
-    state, names = await fresh_state(request), request.query.get("names")
+    limit = query.limit
+    state, names = await fresh_state(request), query.names
     uids: Iterable[str] = tuple(islice(state.jobs, limit))
     if names is not None:
         uids = [state.job_uids[name] for name in names.split(",") if name in state.job_uids][:limit]
     now_ms = request.app[CLOCK].wall_ms()
-    rows = encoded(summary_of(state, state.jobs[uid], now_ms) for uid in uids if uid in state.jobs)
+    rows = (summary_of(state, state.jobs[uid], now_ms) for uid in uids if uid in state.jobs)
     index = state.index
-    return json_response({"index": index, "total": len(state.jobs), "jobs": await list_cooperatively(rows)})
+    return {"index": index, "total": len(state.jobs), "jobs": await encoded_list(rows)}
 
 
-def summary_of(state: ClusterState, job: Job, now_ms: int) -> dict[str, Any]:
+def summary_of(state: ClusterState, job: Job, now_ms: int) -> api.JobSummary:
     definition, entries = job.definition, state.ledger.get(job.uid, ())
     live = [state.runs[run_id] for run_id in state.live_runs.get(job.uid, ())]
     last = unpack_entry(job.uid, entries[-1]) if entries else None
     # The leader computes the next slot of most jobs. For a job that runs without a leader, compute the slot here.
     needs_leader = not is_leaderless(definition)
     upcoming = state.cursors[job.uid].next_ms if needs_leader else next_slot(definition.trigger, now_ms, job.uid)
-    when = {key: value for key, value in render_trigger(definition.trigger).items() if key in WHEN}
-    more = {"after": list(definition.after), "queue": definition.queue, "tags": list(definition.tags)}
     return {
         "uid": job.uid,
         "key": job.key,
         "mode": definition.mode.value,
         "owner": definition.owner,
         "task": task_text(definition.task),
-        **when,
-        **{key: value for key, value in more.items() if value},
+        **_settings(job),
         "paused": job.paused,
         **pause_view(job),
         "next": instant(None if upcoming == -1 or job.paused or state.paused else upcoming),
@@ -79,6 +76,19 @@ def summary_of(state: ClusterState, job: Job, now_ms: int) -> dict[str, Any]:
         "last": _last_view(last) if last is not None else None,
         "last_duration_ms": duration_of_last_run(state, job.uid),
     }
+
+
+def _settings(job: Job) -> api.JobSettings:
+    definition = job.definition
+    when = {key: value for key, value in render_trigger(definition.trigger).items() if key in WHEN}
+    settings = cast("api.JobSettings", when)
+    if definition.after:
+        settings["after"] = list(definition.after)
+    if definition.queue:
+        settings["queue"] = definition.queue
+    if definition.tags:
+        settings["tags"] = list(definition.tags)
+    return settings
 
 
 def task_text(task: Task) -> str:
@@ -92,9 +102,6 @@ def task_text(task: Task) -> str:
     return text if len(text) <= TASK_CHARACTERS_MAX else f"{text[: TASK_CHARACTERS_MAX - 1]}…"
 
 
-def _last_view(entry: LedgerEntry) -> dict[str, Any]:
+def _last_view(entry: LedgerEntry) -> api.LastSlot:
     reason = words(entry.reason)
     return {"run": entry.run_id, "outcome": entry.outcome.value, "at": instant(entry.decided_ms), "reason": reason}
-
-
-ROUTES = (Route("GET", "/v1/overview/jobs", job_summaries, Scope.READ, READ_PARAMETERS | {"names", "limit"}),)

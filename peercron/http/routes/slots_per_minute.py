@@ -4,23 +4,21 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 from aiohttp import web
 
+from peercron.api import overview as api
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.tokens import Scope
 from peercron.core.schedule.calendars import left_out
 from peercron.core.schedule.slots import next_slot
 from peercron.core.views.json_rows import instant
+from peercron.http.endpoints import serves
 from peercron.http.interfaces import CLOCK
-from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, query_integer
-from peercron.http.response import json_response
+from peercron.http.request_parameters import fresh_state
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
 
 MINUTE_MS: Final = 60_000
-HOURS: Final = 24
-HOURS_MAX: Final = 168
 #: A response counts at most this many slots, because each takes computing time. If there are more, the response covers
 #: a shorter period than requested.
 SLOTS_MAX: Final = 20_000
@@ -28,15 +26,15 @@ SLOTS_MAX: Final = 20_000
 JOBS_NAMED: Final = 5
 
 
-async def upcoming_slots(request: web.Request) -> web.Response:
+@serves(api.UPCOMING_SLOTS)
+async def upcoming_slots(request: web.Request, query: api.UpcomingQuery) -> api.UpcomingSlots:
     """Count the slots in the next ?hours, minute by minute. Paused jobs and excluded days are left out.
 
     `until` is the end of the period that the response covers. A period with very many slots is cut short. If the first
     minute alone has too many, only its first slots are counted.
     """
-    hours = query_integer(request, "hours", HOURS, low=1, high=HOURS_MAX)
     state, now_ms = await fresh_state(request), request.app[CLOCK].wall_ms()
-    until_ms = now_ms + hours * 60 * MINUTE_MS
+    until_ms = now_ms + query.hours * 60 * MINUTE_MS
     jobs = [] if state.paused else list(state.jobs.values())
     first = [
         (at_ms, job.uid)
@@ -49,7 +47,7 @@ async def upcoming_slots(request: web.Request) -> web.Response:
         minute_ms = last_ms // MINUTE_MS * MINUTE_MS
         # Leave out the last minute, which lacks some slots, unless it is the only one.
         until_ms = minute_ms - 1 if slots[0][0] < minute_ms else last_ms
-    minutes: dict[int, dict[str, Any]] = {}
+    minutes: dict[int, api.UpcomingMinute] = {}
     for at_ms, key in slots:
         if at_ms > until_ms:
             break
@@ -59,7 +57,7 @@ async def upcoming_slots(request: web.Request) -> web.Response:
         minute["slots"] += 1
         if len(minute["jobs"]) < JOBS_NAMED and key not in minute["jobs"]:
             minute["jobs"].append(key)
-    return json_response({"until": instant(until_ms), "minutes": list(minutes.values())})
+    return {"until": instant(until_ms), "minutes": list(minutes.values())}
 
 
 def _in_order(state: ClusterState, first: list[tuple[int, str]], until_ms: int) -> Iterator[tuple[int, str]]:
@@ -83,6 +81,3 @@ def _in_order(state: ClusterState, first: list[tuple[int, str]], until_ms: int) 
         if job is not None:
             count += 1
             yield at_ms, "" if left_out(job, state.calendars, (at_ms,)) else job.key
-
-
-ROUTES = (Route("GET", "/v1/overview/slots", upcoming_slots, Scope.READ, READ_PARAMETERS | {"hours"}),)

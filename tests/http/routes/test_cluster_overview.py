@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from peercron.api.overview import ROWS_MAX
 from peercron.core.commands import AcquireLock, PutItem
 from peercron.core.model.jobs import Cursor
 from peercron.core.model.locks import Claim
@@ -71,12 +72,12 @@ async def test_a_request_during_the_search_for_the_next_slots_waits_for_its_resu
 
 
 async def test_the_overview_shows_only_the_soonest_slots(site: Site) -> None:
-    count = cluster_overview.ROWS_MAX + 5
+    count = ROWS_MAX + 5
     for n in range(count):
         await site.put_job(f"j{n}")
         coming(site, f"j{n}", NOW_MS + (n * 37 % count) * 1_000)
-    rows = (await site.get(f"/v1/overview?limit={cluster_overview.ROWS_MAX}")).json["coming"]
-    assert len(rows) == cluster_overview.ROWS_MAX
+    rows = (await site.get(f"/v1/overview?limit={ROWS_MAX}")).json["coming"]
+    assert len(rows) == ROWS_MAX
     assert [row["at"] for row in rows] == sorted(row["at"] for row in rows)
     assert rows[0]["job"] == "default/j0"
 

@@ -1,25 +1,26 @@
 """Overview: what happens in the cluster now, on one screen."""
 
-from __future__ import annotations
+from typing import Annotated, Any, Final, TypedDict
 
-from typing import Any, Final
-
-from msgspec import UNSET, UnsetType
+from msgspec import Meta
 
 from peercron.api.cluster import Status
-from peercron.api.field_types import Count, Instant, JsonObject, Key, Number
+from peercron.api.endpoint import Endpoint, Reads
+from peercron.api.field_types import Count, Instant, Key, Number, Query, ValueOf
+from peercron.api.jobs import PauseView
 from peercron.api.locks import LockView
 from peercron.api.queues import QueueView
+from peercron.api.streams import EventView
 from peercron.core.limits import JOBS_MAX
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
-from peercron.http.openapi.operation import Operation
-from peercron.http.openapi.parameters import integer, text
-from peercron.http.routes.cluster_overview import ROWS, ROWS_MAX
-from peercron.http.routes.slots_per_minute import HOURS, HOURS_MAX
+from peercron.core.model.tokens import Scope
+
+#: Maximum number of rows in each table of the overview.
+ROWS_MAX: Final = 100
 
 
-class Counts(JsonObject):
+class Counts(TypedDict):
     """How many rows there are in total. The tables of the overview show only the first ones.
 
     runs: live runs, with their shards
@@ -36,7 +37,7 @@ class Counts(JsonObject):
     waiters: Count
 
 
-class LiveAttempt(JsonObject):
+class LiveAttempt(TypedDict):
     """An attempt that has not ended.
 
     id: id of its run
@@ -48,19 +49,19 @@ class LiveAttempt(JsonObject):
     job: Key
     node: str
     attempt: Number
-    state: AttemptState
+    state: ValueOf[AttemptState]
     scheduled_for: Instant
     since: Instant
 
 
-class ComingSlot(JsonObject):
+class ComingSlot(TypedDict):
     """A future slot."""
 
     job: Key
     at: Instant
 
 
-class Overview(JsonObject):
+class Overview(TypedDict):
     """The current activity.
 
     at: wall clock of the node
@@ -78,22 +79,37 @@ class Overview(JsonObject):
     coming: list[ComingSlot]
     queues: list[QueueView]
     locks: list[LockView]
-    events: list[dict[str, str | int | None]]
+    events: list[EventView]
 
 
-class LastSlot(JsonObject):
+class LastSlot(TypedDict):
     """The last slot of a job, and how it ended.
 
     at: when the slot got its outcome
     """
 
     run: str
-    outcome: RunState
+    outcome: ValueOf[RunState]
     at: Instant
     reason: str
 
 
-class JobSummary(JsonObject):
+class JobSettings(TypedDict, total=False):
+    """The keys of jobs.toml in the summary of a job."""
+
+    schedule: str
+    timezone: str
+    every: str
+    at: str
+    when: str
+    on: dict[str, Any]
+    webhook: bool
+    after: list[Key]
+    queue: str
+    tags: list[str]
+
+
+class JobSummary(JobSettings, PauseView):
     """The summary of a job. It has the keys of jobs.toml that say what starts the job, such as `schedule` or `after`.
 
     task: what the job runs, shortened to one line
@@ -107,32 +123,19 @@ class JobSummary(JsonObject):
 
     uid: str
     key: Key
-    mode: Mode
+    mode: ValueOf[Mode]
     owner: str
     task: str
     paused: bool
     next: Instant | None
     running: Count
     queued: Count
-    recent: list[tuple[str, int, RunState]]
+    recent: list[tuple[str, int, ValueOf[RunState]]]
     last: LastSlot | None
     last_duration_ms: Count | None
-    schedule: str | UnsetType = UNSET
-    timezone: str | UnsetType = UNSET
-    every: str | UnsetType = UNSET
-    at: str | UnsetType = UNSET
-    when: str | UnsetType = UNSET
-    on: dict[str, Any] | UnsetType = UNSET
-    webhook: bool | UnsetType = UNSET
-    after: list[Key] | UnsetType = UNSET
-    queue: str | UnsetType = UNSET
-    tags: list[str] | UnsetType = UNSET
-    paused_until: Instant | UnsetType = UNSET
-    pause_note: str | UnsetType = UNSET
-    paused_by: str | UnsetType = UNSET
 
 
-class JobSummaries(JsonObject):
+class JobSummaries(TypedDict):
     """Summaries of jobs.
 
     index: index of the state that they describe
@@ -144,7 +147,7 @@ class JobSummaries(JsonObject):
     jobs: list[JobSummary]
 
 
-class UpcomingMinute(JsonObject):
+class UpcomingMinute(TypedDict):
     """A minute with slots.
 
     at: time of the first slot in the minute
@@ -157,7 +160,7 @@ class UpcomingMinute(JsonObject):
     jobs: list[Key]
 
 
-class UpcomingSlots(JsonObject):
+class UpcomingSlots(TypedDict):
     """Future slots, counted by minute. Minutes without a slot are missing.
 
     until: end of the period that the response covers; the period is shorter than requested if it has very many slots
@@ -167,23 +170,39 @@ class UpcomingSlots(JsonObject):
     minutes: list[UpcomingMinute]
 
 
-OPERATIONS: Final = {
-    "GET /v1/overview/slots": Operation(
-        "listUpcomingSlots",
-        {200: UpcomingSlots},
-        parameters={"hours": integer("length of the period in hours", low=1, high=HOURS_MAX, default=HOURS)},
-    ),
-    "GET /v1/overview/jobs": Operation(
-        "listJobSummaries",
-        {200: JobSummaries},
-        parameters={
-            "names": text("only these jobs, separated by commas", examples=["default/hello"]),
-            "limit": integer("maximum number of jobs", low=1, high=JOBS_MAX, default=JOBS_MAX),
-        },
-    ),
-    "GET /v1/overview": Operation(
-        "getOverview",
-        {200: Overview},
-        parameters={"limit": integer("maximum number of rows in each table", low=1, high=ROWS_MAX, default=ROWS)},
-    ),
-}
+class OverviewQuery(Query):
+    """The size of the overview.
+
+    limit: maximum number of rows in each table
+    """
+
+    limit: Annotated[int, Meta(ge=1, le=ROWS_MAX)] = 10
+
+
+class SummariesQuery(Query):
+    """Which jobs to list.
+
+    names: only these jobs, separated by commas
+    limit: maximum number of jobs
+    """
+
+    names: Annotated[str, Meta(examples=["default/hello"])] | None = None
+    limit: Annotated[int, Meta(ge=1, le=JOBS_MAX)] = JOBS_MAX
+
+
+class UpcomingQuery(Query):
+    """The period whose slots are counted.
+
+    hours: length of the period in hours
+    """
+
+    hours: Annotated[int, Meta(ge=1, le=168)] = 24
+
+
+OVERVIEW: Final = Endpoint[OverviewQuery, Overview]("getOverview", "GET", "/v1/overview", Scope.READ, reads=Reads.ONCE)
+JOB_SUMMARIES: Final = Endpoint[SummariesQuery, JobSummaries](
+    "listJobSummaries", "GET", "/v1/overview/jobs", Scope.READ, reads=Reads.ONCE
+)
+UPCOMING_SLOTS: Final = Endpoint[UpcomingQuery, UpcomingSlots](
+    "listUpcomingSlots", "GET", "/v1/overview/slots", Scope.READ, reads=Reads.ONCE
+)
