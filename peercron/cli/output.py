@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast
+from typing import Any, Final, Generic, TypeVar, cast
 
 import click
 
@@ -20,14 +20,8 @@ from peercron.cli.options import Options
 from peercron.text.control_characters import printable
 
 Row = Mapping[str, Any]
-if TYPE_CHECKING:
-    from typing_extensions import TypeVar as DefaultTypeVar
-
-    R = DefaultTypeVar("R", bound=Mapping[str, object], default=Row)
-    R_contra = DefaultTypeVar("R_contra", bound=Mapping[str, object], default=Row, contravariant=True)
-else:
-    R_contra = TypeVar("R_contra", bound=Mapping[str, object], contravariant=True)
-    R = TypeVar("R", bound=Mapping[str, object])
+R = TypeVar("R", bound=Mapping[str, object])
+R_contra = TypeVar("R_contra", bound=Mapping[str, object], contravariant=True)
 #: The smallest width to which a column is cut, in characters.
 NARROWEST: Final = 8
 

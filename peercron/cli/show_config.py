@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from peercron.cli.options import common, options_of
-from peercron.cli.output import Column, print_rows
+from peercron.cli.output import Column, Row, print_rows
 from peercron.cli.run_node import node_options
 from peercron.errors import ConfigError
 
@@ -44,7 +44,7 @@ def show(origin: bool, **flags: Any) -> None:
     except ConfigError as error:
         problems = error
     rows = [{"key": key, "value": _json_value(value), "origin": values[key].origin} for key, value in shown.items()]
-    columns = [
+    columns: tuple[Column[Row], ...] = [
         Column("KEY", lambda row: row["key"]),
         Column("VALUE", lambda row: _text(row["value"])),
         Column("ORIGIN", lambda row: row["origin"], wide=not origin),

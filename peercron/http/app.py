@@ -85,10 +85,10 @@ def make_app(
     app[DASHBOARD_FILES] = DashboardFiles()
     app[CONNECTIONS] = Connections(connections_max(), access_log=None, logger=SERVER_LOG, max_line_size=LINE_BYTES_MAX)
     for route in ROUTES:
-        if route.method == "GET":
-            app.router.add_get(route.path, _checked(route))  # also adds a route for HEAD
+        if route.endpoint.method == "GET":
+            app.router.add_get(route.endpoint.path, _checked(route))  # also adds a route for HEAD
         else:
-            app.router.add_route(route.method, route.path, _checked(route))
+            app.router.add_route(route.endpoint.method, route.endpoint.path, _checked(route))
     app.on_response_prepare.append(add_headers)
     app.on_shutdown.append(stop_frame_connections)
     app.on_cleanup.append(_close_lock_waiters)
@@ -104,8 +104,8 @@ def _checked(route: Route) -> Handler:
 
     async def handle(request: web.Request) -> web.StreamResponse:
         check_inner_request(request, route)
-        if route.scope is not None:
-            await authorize(request, route.scope)
+        if route.endpoint.scope is not None:
+            await authorize(request, route.endpoint.scope)
         for name in request.query:
             if name not in route.parameters:
                 hint = nearest(name, tuple(route.parameters))
@@ -115,7 +115,7 @@ def _checked(route: Route) -> Handler:
         if "namespace" in request.match_info:
             check_names(request.match_info)
         response = await route.handler(request)
-        if route.method == "GET" and isinstance(response, web.Response):
+        if route.endpoint.method == "GET" and isinstance(response, web.Response):
             _compress(request, response)
         return response
 

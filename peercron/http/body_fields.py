@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-from enum import StrEnum
 from typing import Any, TypeVar
 
 import msgspec
 from aiohttp import web
 
-from peercron.api.field_types import JSON_INTEGER_MAX
-from peercron.api.field_types import as_integer as as_integer
+from peercron.api.field_types import JSON_INTEGER_MAX, as_integer
 from peercron.config.fields import nearest
 from peercron.errors import ConfigError, Problem
 from peercron.http.errors import BadRequest
 from peercron.text.decoding import TextError, decode_text
-from peercron.units import DURATION_FORM, parse_duration_ms
 
-Choice = TypeVar("Choice", bound=StrEnum)
 T = TypeVar("T")
 #: Encodings that cannot be recognized from the bytes. The header Content-Type must name them.
 _SINGLE_BYTE = frozenset({"iso-8859-1", "latin1", "windows-1252"})
@@ -25,13 +21,13 @@ _SINGLE_BYTE = frozenset({"iso-8859-1", "latin1", "windows-1252"})
 class BodyFields:
     """The fields of one JSON object.
 
-    `text`, `flag`, `integer`, `duration_ms` and `choice` return the value of one field. If the value is invalid, they
+    `text`, `flag` and `integer` return the value of one field. If the value is invalid, they
     note the problem and return a placeholder. `check` then raises one error with all problems. The messages quote only
     the start of a value, because a value may be as long as the whole body.
 
-    >>> fields = BodyFields({"ttl": "30s"})
-    >>> fields.duration_ms("ttl", 0), fields.integer("permits", 1)
-    (30000, 1)
+    >>> fields = BodyFields({"owner": "me"})
+    >>> fields.text("owner"), fields.integer("permits", 1)
+    ('me', 1)
     """
 
     def __init__(self, values: dict[str, Any]) -> None:
@@ -65,29 +61,6 @@ class BodyFields:
             return value
         problem = f"must be a whole number from {low} to {high}, not {value!r:.80}"
         return self.reject(name, "required: a whole number" if value is None else problem, low)
-
-    def duration_ms(self, name: str, default_ms: int) -> int:
-        """Return a duration in ms. The field has text like 30s, or a number of seconds."""
-        value = self.values.get(name)
-        if value is None:
-            return default_ms
-        if isinstance(value, int | float) and not isinstance(value, bool) and 0 <= value < JSON_INTEGER_MAX:
-            return int(value * 1_000)
-        try:
-            return parse_duration_ms(value)
-        except (ValueError, AttributeError):
-            return self.reject(name, f"must be {DURATION_FORM}, or a number of seconds, not {value!r:.80}", default_ms)
-
-    def choice(self, name: str, options: type[Choice], default: Choice) -> Choice:
-        """Return a field that must be one of the options."""
-        value = self.values.get(name)
-        if value is None:
-            return default
-        if value in list(options):
-            return options(value)
-        names = [option.value for option in options]
-        hint = nearest(value[:80], names) if isinstance(value, str) else ""
-        return self.reject(name, f"{value!r:.80}: must be one of {', '.join(names)}{hint}", default)
 
     def reject(self, name: str, message: str, placeholder: T) -> T:
         """Note a problem for `check`, and return the placeholder."""

@@ -70,6 +70,6 @@ def serves_response(
             return await handler(request, await parser.parse(request))
 
         parameters = frozenset((*endpoint.reads.value, *parser.query_names))
-        return Route(endpoint.method, endpoint.path, handle, endpoint.scope, parameters, endpoint)
+        return Route(endpoint, handle, parameters)
 
     return decorate

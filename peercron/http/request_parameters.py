@@ -16,17 +16,14 @@ from aiohttp import web
 from peercron.api.endpoint import Endpoint
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NAME_LENGTH_MAX
-from peercron.core.model.tokens import Scope
 from peercron.core.names import is_valid_name
 from peercron.errors import ConfigError, Problem
 from peercron.http.auth import authorize_again
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import node_of
 from peercron.node.commit import TIMEOUT_S
-from peercron.units import parse_duration_ms, parse_instant_ms
+from peercron.units import parse_duration_ms
 
-READ_PARAMETERS = frozenset({"consistency"})
-BLOCKING_PARAMETERS = READ_PARAMETERS | {"index", "wait"}
 DEFAULT_NAMESPACE = "default"
 _ETAG = re.compile(r'(?:W/)?"(\d{1,18})"|(\d{1,18})')
 
@@ -35,19 +32,11 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """One row of the route table.
+    """One row of the route table; `serves` makes it. `parameters` are those of the query. Others are rejected."""
 
-    Args:
-        scope: the scope that an access token needs. None: no token is needed, or the handler checks access itself.
-        parameters: the query parameters that the route knows. Others are rejected.
-    """
-
-    method: str
-    path: str
+    endpoint: Endpoint[Any, Any]
     handler: Handler
-    scope: Scope | None
-    parameters: frozenset[str] = frozenset()
-    endpoint: Endpoint[Any, Any] | None = None
+    parameters: frozenset[str]
 
 
 async def fresh_state(request: web.Request) -> ClusterState:
@@ -117,20 +106,6 @@ def query_duration_ms(request: web.Request, name: str, default_ms: int, *, max_m
     """Return the query parameter `name` as a duration in ms, capped at `max_ms`."""
     try:
         return min(max_ms, parse_duration_ms(request.query[name])) if name in request.query else default_ms
-    except ValueError as error:
-        raise BadRequest(f"query.{name}", str(error)) from None
-
-
-def query_instant_ms(request: web.Request, name: str, default_ms: int) -> int:
-    """Return the query parameter `name` as an instant in ms since 1970. The client may send ms or RFC 3339 text."""
-    text = request.query.get(name)
-    if text is None:
-        return default_ms
-    if text.isascii() and text.isdigit():
-        return query_integer(request, name, default_ms)
-    try:
-        # A plus sign that was not escaped arrives as a space.
-        return parse_instant_ms(text.replace(" ", "+"))
     except ValueError as error:
         raise BadRequest(f"query.{name}", str(error)) from None
 

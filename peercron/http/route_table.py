@@ -15,12 +15,11 @@ def _served() -> Iterator[Route]:
     for found in iter_modules(routes.__path__):
         module = import_module(f"{routes.__name__}.{found.name}")
         yield from (each for each in vars(module).values() if isinstance(each, Route))
-        yield from getattr(module, "ROUTES", ())
 
 
 def _fixed_end(route: Route) -> int:
     """Return the length of the path after its last parameter."""
-    return len(route.path.rpartition("}")[2])
+    return len(route.endpoint.path.rpartition("}")[2])
 
 
 #: The first matching route handles a request, and a parameter may contain slashes. So /v1/runs/{id}/log must come

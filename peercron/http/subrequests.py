@@ -107,7 +107,7 @@ def check_inner_request(request: web.Request, route: Route) -> None:
     """
     if not isinstance(request, InnerRequest):
         return
-    if route.scope is not Scope.DATA or route.path in OUTER_PATHS:
+    if route.endpoint.scope is not Scope.DATA or route.endpoint.path in OUTER_PATHS:
         raise BadRequest("path", f"{request.method} {request.path:.200} must be sent as a separate request")
     if not _TARGET.fullmatch(request.path_qs):
         raise BadRequest("path", "must begin with a slash and be percent-encoded, without spaces")

@@ -125,7 +125,7 @@ async def test_a_write_without_an_answer_is_carried_out_once(
 async def test_a_node_without_frame_connections_gets_separate_requests(
     start_site: StartSite, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(app, "ROUTES", tuple(route for route in ROUTES if route.path != PATH))
+    monkeypatch.setattr(app, "ROUTES", tuple(route for route in ROUTES if route.endpoint.path != PATH))
     site = await start_site()
     async with Client(site.url) as client:
         frames, tries = client._connection._frames, 0

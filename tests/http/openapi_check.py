@@ -13,9 +13,9 @@ from jsonschema import Draft202012Validator
 from referencing import Registry
 from referencing.jsonschema import DRAFT202012
 
+from peercron.api.endpoint import Endpoint
 from peercron.http.app import ROUTES
-from peercron.http.openapi.document import document, template
-from peercron.http.request_parameters import Route
+from peercron.http.openapi.document import document
 
 #: The document as a client reads it.
 DOCUMENT: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(document(ROUTES)))
@@ -39,7 +39,7 @@ def check_exchange(
     if route is None:
         assert status in (404, 405), f"{method} {path} is not a route, but the response has status {status}"
         return
-    where = _pointer("paths", template(route.path)[0], route.method.lower())
+    where = _pointer("paths", route.template, route.method.lower())
     if status < 400:
         _check_query(where, query)
         _check_body(where, sent, kind)
@@ -128,8 +128,8 @@ def _escaped(part: str) -> str:
 
 
 @cache
-def _patterns() -> tuple[tuple[re.Pattern[str], Route], ...]:
-    return tuple((re.compile("".join(_pieces(route.path))), route) for route in ROUTES)
+def _patterns() -> tuple[tuple[re.Pattern[str], Endpoint], ...]:
+    return tuple((re.compile("".join(_pieces(route.path))), route) for route in (each.endpoint for each in ROUTES))
 
 
 def _pieces(path: str) -> Iterator[str]:
@@ -141,6 +141,6 @@ def _pieces(path: str) -> Iterator[str]:
     yield re.escape(path[at:])
 
 
-def _route_of(method: str, path: str) -> Route | None:
+def _route_of(method: str, path: str) -> Endpoint | None:
     """Return the first route that matches, as aiohttp does."""
     return next((r for pattern, r in _patterns() if r.method == method and pattern.fullmatch(path)), None)

@@ -17,7 +17,6 @@ from peercron.core.commands import CreateToken, PutKey, RevokeToken
 from peercron.core.model.tokens import KnownTokens, Scope, Token, allowed
 from peercron.errors import NoLeader
 from peercron.http.app import ROUTES
-from peercron.http.openapi.document import key_of
 from tests.http.conftest import NOW_MS, Answer, Site, StartSite
 from tests.http.openapi_check import DOCUMENT
 
@@ -100,7 +99,9 @@ def code(answer: Answer) -> tuple[int, str]:
 
 def test_every_route_declares_its_scope() -> None:
     """A new route must be listed in ROUTES_BY_SCOPE, under its scope."""
-    assert {key_of(route): route.scope or "" for route in ROUTES} == SCOPE_BY_ROUTE
+    assert {
+        f"{route.endpoint.method} {route.endpoint.template}": route.endpoint.scope or "" for route in ROUTES
+    } == SCOPE_BY_ROUTE
 
 
 @pytest.mark.parametrize("scope", Scope)

@@ -12,11 +12,10 @@ import pytest
 from openapi_spec_validator import validate
 
 from peercron import __version__
+from peercron.api.endpoint import JSON
 from peercron.api.jobs import VIEW_FIELDS
 from peercron.http import body_fields
 from peercron.http.app import ROUTES
-from peercron.http.openapi.document import key_of
-from peercron.http.openapi.operation import JSON
 from peercron.http.openapi.tags import TAG_OF
 from peercron.jobspec import schema as tables
 from tests.http.conftest import Site
@@ -33,11 +32,13 @@ def operations() -> list[tuple[str, dict[str, Any]]]:
 
 
 def test_exactly_the_existing_routes_are_described() -> None:
-    assert sorted(key for key, _ in operations()) == sorted(key_of(route) for route in ROUTES)
+    assert sorted(key for key, _ in operations()) == sorted(
+        f"{route.endpoint.method} {route.endpoint.template}" for route in ROUTES
+    )
 
 
 def test_every_declared_endpoint_has_one_handler() -> None:
-    assert sorted(route.endpoint.id for route in ROUTES if route.endpoint) == sorted(each.id for each in TAG_OF)
+    assert sorted(route.endpoint.id for route in ROUTES) == sorted(each.id for each in TAG_OF)
 
 
 def test_the_document_is_valid_openapi() -> None:

@@ -91,19 +91,23 @@ for row, name in ((ClusterState, "touched"), (Definition, "priority"), (MemberIn
 
 from aiohttp import web  # noqa: E402
 
-from peercron.http.request_parameters import READ_PARAMETERS, Route, fresh_state, node_of  # noqa: E402
+from peercron.api.endpoint import Endpoint, NoQuery, NotJson, Reads  # noqa: E402
+from peercron.http.endpoints import serves_response  # noqa: E402
+from peercron.http.request_parameters import fresh_state, node_of  # noqa: E402
 from peercron.http.response import json_response  # noqa: E402
 from peercron.http.routes import status  # noqa: E402
 from peercron.node import node as nodes  # noqa: E402
 from peercron.node.injected_dependencies import NodeDependencies  # noqa: E402
 
 
-async def put_touch(request: web.Request) -> web.Response:
+@serves_response(Endpoint[NoQuery, NotJson]("put_touch", "POST", "/v1/touched/{key}", Scope.DATA))
+async def put_touch(request: web.Request, _: NoQuery) -> web.Response:
     done = await node_of(request).propose(Touch(request.match_info["key"]), 5.0)  # type: ignore[arg-type]
     return json_response({"index": done.index})
 
 
-async def prefer(request: web.Request) -> web.Response:
+@serves_response(Endpoint[NoQuery, NotJson]("prefer", "POST", "/v1/preferred/{name}", Scope.RUN))
+async def prefer(request: web.Request, _: NoQuery) -> web.Response:
     """Set the `priority` of a job: the field that only the next version knows."""
     node = node_of(request)
     found = node.state.jobs[node.state.job_uids[f"default/{request.match_info['name']}"]].definition
@@ -116,19 +120,15 @@ def describe(*known: Any) -> MemberInfo:
     return dataclasses.replace(_describe(*known), zone="north")  # type: ignore[return-value]
 
 
-async def touched(request: web.Request) -> web.Response:
+@serves_response(Endpoint[NoQuery, NotJson]("touched", "GET", "/v1/touched", Scope.READ, reads=Reads.ONCE))
+async def touched(request: web.Request, _: NoQuery) -> web.Response:
     found: Any = await fresh_state(request)
     priorities = {job.key: job.definition.priority for job in found.jobs.values()}
     zones = {row.info.name: row.info.zone for row in found.members.values()}
     return json_response({"touched": found.touched, "priorities": priorities, "zones": zones})
 
 
-status.ROUTES = (  # type: ignore[assignment]
-    *status.ROUTES,
-    Route("POST", "/v1/touched/{key}", put_touch, Scope.DATA),
-    Route("POST", "/v1/preferred/{name}", prefer, Scope.RUN),
-    Route("GET", "/v1/touched", touched, Scope.READ, READ_PARAMETERS),
-)
+vars(status).update(put_touch=put_touch, prefer=prefer, touched=touched)  # the route table finds them there
 NodeDependencies.journal_bytes_max = SNAPSHOT_EVERY_BYTES
 NodeDependencies.tail_entries = TAIL_ENTRIES
 

@@ -12,7 +12,7 @@ from peercron.cli.completion import named
 from peercron.cli.errors import FAILED, OK
 from peercron.cli.jobs.jobs_toml import located_problems
 from peercron.cli.options import Options, common, duration, name_and_value, options_of
-from peercron.cli.output import Column, print_line, print_message, print_record, print_rows, short_name
+from peercron.cli.output import Column, Row, print_line, print_message, print_record, print_rows, short_name
 from peercron.cli.route_paths import job_path
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.units import counted
@@ -201,7 +201,7 @@ def _print_simulation(options: Options, happenings: list[Any]) -> None:
         }
         for row in happenings
     ]  # fmt: skip
-    columns = (
+    columns: tuple[Column[Row], ...] = (
         Column("AT", lambda row: str(row["at"])),
         Column("JOB", lambda row: short_name(row["job"])),
         Column("WHAT", lambda row: str(row["what"])),

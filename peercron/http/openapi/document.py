@@ -1,4 +1,4 @@
-"""Builds the OpenAPI 3.1 document from the routes, their handlers' docstrings and the types in this package."""
+"""Builds the OpenAPI 3.1 document from the routes, their handlers' docstrings and their declarations."""
 
 from __future__ import annotations
 
@@ -11,18 +11,17 @@ from typing import Any, Final, Union, get_args, get_origin
 
 import msgspec
 
-from peercron.api.endpoint import PATH_PARAMETER, NoFields
-from peercron.api.field_types import Query
-from peercron.api.parameters import ReadQuery
+from peercron.api.endpoint import JSON, PATH_PARAMETER, Content, Endpoint
+from peercron.api.parameters import PATH
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope
 from peercron.http.auth import RUN_SCOPES
-from peercron.http.openapi import parameters, tags
+from peercron.http.openapi import tags
 from peercron.http.openapi.docstrings import field_descriptions, sentences
 from peercron.http.openapi.errors import STATUSES, Problem, refusals_of, response_of
 from peercron.http.openapi.job_schemas import complete_job_view
-from peercron.http.openapi.operation import JSON, Content, Operation, content_of
-from peercron.http.openapi.queries import query_schemas
-from peercron.http.request_parameters import Handler, Route
+from peercron.http.openapi.operation import body_of, query_of, responses_of
+from peercron.http.openapi.request_headers import HEADERS, WRITE_HEADERS
+from peercron.http.request_parameters import Route
 from peercron.version import __version__
 
 PROBLEM: Final = "application/problem+json"
@@ -50,7 +49,7 @@ Schema = dict[str, Any]
 
 
 def document(routes: Iterable[Route]) -> Schema:
-    """Return the document for these routes. Each of them needs an entry in `OPERATIONS`."""
+    """Return the document for these routes."""
     writer = _DocumentWriter.of(tuple(routes))
     return {
         "openapi": "3.1.0",
@@ -75,20 +74,6 @@ _ABOUT: Final = (
 )
 
 
-def template(path: str) -> tuple[str, dict[str, str]]:
-    """Return a route's path as OpenAPI writes it, and its parameters with their patterns (empty: any text).
-
-    >>> template("/v1/clients/{id:[0-9]{1,15}}:renew")
-    ('/v1/clients/{id}:renew', {'id': '[0-9]{1,15}'})
-    """
-    return PATH_PARAMETER.sub(r"{\1}", path), {name: pattern or "" for name, pattern in PATH_PARAMETER.findall(path)}
-
-
-def key_of(route: Route) -> str:
-    """Return the key of a route in `OPERATIONS`."""
-    return f"{route.method} {template(route.path)[0]}"
-
-
 @dataclass(frozen=True, slots=True)
 class _DocumentWriter:
     routes: tuple[Route, ...]
@@ -99,7 +84,7 @@ class _DocumentWriter:
 
     @classmethod
     def of(cls, routes: tuple[Route, ...]) -> _DocumentWriter:
-        types = list(dict.fromkeys([Problem, *(s for route in routes for s in _types(_operation(route)))]))
+        types = list(dict.fromkeys([Problem, *(s for route in routes for s in _types(route.endpoint))]))
         schemas, parts = msgspec.json.schema_components(
             types, schema_hook=_anything, ref_template="#/components/schemas/{name}"
         )
@@ -120,9 +105,8 @@ class _DocumentWriter:
     def paths(self) -> dict[str, Schema]:
         found: dict[str, Schema] = {}
         places = {endpoint: place for place, endpoint in enumerate(tags.TAG_OF)}
-        for route in sorted(self.routes, key=lambda route: places[route.endpoint] if route.endpoint else -1):
-            path, patterns = template(route.path)
-            found.setdefault(path, {})[route.method.lower()] = self._operation(route, patterns)
+        for route in sorted(self.routes, key=lambda route: places[route.endpoint]):
+            found.setdefault(route.endpoint.template, {})[route.endpoint.method.lower()] = self._operation(route)
         return found
 
     def components(self) -> Schema:
@@ -133,7 +117,7 @@ class _DocumentWriter:
                 for name, (kind, description) in (_COMMON_HEADERS | _MORE_HEADERS).items()
             },
             "parameters": {
-                key: _parameter(schema.get("name", key), "header", schema) for key, schema in parameters.HEADERS.items()
+                key: _parameter(schema.get("name", key), "header", schema) for key, schema in HEADERS.items()
             },
             "responses": {f"Problem{status}": self._problem(status) for status in STATUSES},
             "securitySchemes": {
@@ -142,22 +126,20 @@ class _DocumentWriter:
             },
         }
 
-    def _operation(self, route: Route, patterns: Mapping[str, str]) -> Schema:
-        operation = _operation(route)
-        summary, description = sentences(operation.summary or _doc(route.handler))
-        entry: Schema = {"operationId": operation.id, "summary": summary, "description": description}
-        entry["tags"] = [tags.TAG_OF[route.endpoint] if route.endpoint else tags.OLD_TAG_OF[key_of(route)]]
-        entry["parameters"] = [*_parameters(route, patterns, operation)]
-        if operation.body is not None:
-            body = content_of(operation.body)
+    def _operation(self, route: Route) -> Schema:
+        endpoint, (summary, description) = route.endpoint, sentences(inspect.getdoc(route.handler) or "")
+        entry: Schema = {"operationId": endpoint.id, "summary": summary, "description": description}
+        entry["tags"] = [tags.TAG_OF[endpoint]]
+        entry["parameters"] = [*_parameters(endpoint)]
+        if (body := body_of(endpoint)) is not None:
             entry["requestBody"] = {"required": body.required, "content": self._content(body)}
-        responses = {str(status): self._response(status, c) for status, c in operation.contents.items()}
-        entry["responses"] = responses | {
+        contents = responses_of(endpoint)
+        entry["responses"] = {str(status): self._response(status, content) for status, content in contents.items()} | {
             str(status): {"$ref": f"#/components/responses/Problem{status}"}
-            for status in refusals_of(route, operation)
-            if status not in operation.contents
+            for status in refusals_of(endpoint)
+            if status not in contents
         }
-        entry["security"] = [*_security(route, operation)]
+        entry["security"] = [*_security(endpoint)]
         return {key: value for key, value in entry.items() if value}
 
     def _content(self, content: Content) -> Schema:
@@ -190,56 +172,26 @@ _TOKEN: Final = (
 _OF_RUN: Final = "The PEERCRON_TOKEN of an attempt. Its scope is `data`. It is valid until the attempt ends."
 
 
-def _security(route: Route, operation: Operation) -> Iterator[Schema]:
+def _security(route: Endpoint[Any, Any]) -> Iterator[Schema]:
     """Yield the alternative ways to authenticate. An empty object means that no token is needed, which is the case in
     a cluster without tokens and for a signed webhook call.
     """
-    if operation.of_run:
+    if route.of_run:
         yield {"run": []}
-    elif route.scope is not None or 401 in operation.extra_errors:
+    elif route.scope is not None or 401 in route.extra_errors:
         yield {}
         yield {"token": [str(route.scope or Scope.RUN)]}
         if route.scope in RUN_SCOPES:
             yield {"run": []}
 
 
-def _operation(route: Route) -> Operation:
-    endpoint = route.endpoint
-    if endpoint is None:
-        return tags.OPERATIONS[key_of(route)]
-    takes, body = endpoint.takes, endpoint.body
-    query = {name: schema for name, schema in query_schemas(ReadQuery).items() if name in endpoint.reads.value}
-    if issubclass(takes, Query):
-        query |= query_schemas(takes)
-    elif takes is not NoFields and body is None:
-        body = Content(takes, example=endpoint.example, required=any(f.required for f in msgspec.structs.fields(takes)))
-    return Operation(
-        endpoint.id,
-        endpoint.responses or {endpoint.status: endpoint.returns},
-        body,
-        endpoint.headers,
-        endpoint.path_parameters,
-        frozenset(endpoint.extra_errors),
-        frozenset(endpoint.missing_errors),
-        endpoint.of_run,
-        query=query,
-    )
-
-
 def _alternatives(json_type: Any) -> tuple[Any, ...]:
     """Return the types of a union. msgspec itself cannot describe a union of several objects."""
-    if isinstance(json_type, tuple):
-        return json_type
     return get_args(json_type) if get_origin(json_type) in (Union, UnionType) else (json_type,)
 
 
-def _doc(handler: Handler) -> str:
-    return inspect.getdoc(handler) or ""
-
-
-def _types(operation: Operation) -> Iterator[Any]:
-    bodies = () if operation.body is None else (content_of(operation.body),)
-    for content in (*bodies, *operation.contents.values()):
+def _types(endpoint: Endpoint[Any, Any]) -> Iterator[Any]:
+    for content in filter(None, (body_of(endpoint), *responses_of(endpoint).values())):
         yield from content.embedded
         for json_type in content.types.values():
             if not isinstance(json_type, Mapping):
@@ -271,18 +223,15 @@ def _headers(*more: str) -> Schema:
     return {name: {"$ref": f"#/components/headers/{name}"} for name in (*_COMMON_HEADERS, *more)}
 
 
-def _parameters(route: Route, patterns: Mapping[str, str], operation: Operation) -> Iterator[Schema]:
-    for name, pattern in patterns.items():
-        schema = operation.parameters.get(name) or parameters.PATH[name]
+def _parameters(endpoint: Endpoint[Any, Any]) -> Iterator[Schema]:
+    for name, pattern in PATH_PARAMETER.findall(endpoint.path):
+        schema = endpoint.path_parameters.get(name) or PATH[name]
         if pattern.startswith(("[0-9]", r"\d")):
             schema = {**schema, "pattern": f"^{pattern}$"}
         yield _parameter(name, "path", schema) | {"required": True}
-    for name in sorted(route.parameters):
-        yield _parameter(
-            name, "query", operation.query.get(name) or operation.parameters.get(name) or parameters.QUERY[name]
-        )
-    writes = parameters.WRITE_HEADERS if route.method != "GET" else ()
-    for name in (*operation.headers, *writes):
+    for name, schema in sorted(query_of(endpoint).items()):
+        yield _parameter(name, "query", schema)
+    for name in (*endpoint.headers, *(WRITE_HEADERS if endpoint.method != "GET" else ())):
         yield {"$ref": f"#/components/parameters/{name}"}
 
 

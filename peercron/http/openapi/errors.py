@@ -7,10 +7,10 @@ from typing import Annotated, Any, Final
 
 from msgspec import UNSET, Meta, UnsetType
 
+from peercron.api.endpoint import Endpoint
 from peercron.api.field_types import Count, JsonObject
 from peercron.http.errors import STATUS
-from peercron.http.openapi.operation import Operation, content_of
-from peercron.http.request_parameters import Route
+from peercron.http.openapi.operation import body_of
 
 #: HTTP status -> its error codes in addition to those in STATUS. The code `http` is the fallback for errors that
 #: aiohttp raises.
@@ -72,26 +72,26 @@ class Problem(JsonObject):
     index: Count | UnsetType = UNSET
 
 
-def refusals_of(route: Route, operation: Operation) -> list[int]:
+def refusals_of(route: Endpoint[Any, Any]) -> list[int]:
     """Return the statuses of the errors that a route can return."""
     found = set(_ALWAYS)
     if route.method != "GET":
         found |= _WRITES
-    elif "consistency" in route.parameters:
+    elif "consistency" in route.reads.value:
         found.add(HTTPStatus.SERVICE_UNAVAILABLE)
     if "{" in route.path:
         found.add(HTTPStatus.NOT_FOUND)
-    if operation.body is not None and "application/json" in content_of(operation.body).types:
+    if (body := body_of(route)) is not None and "application/json" in body.types:
         found.add(HTTPStatus.UNSUPPORTED_MEDIA_TYPE)
     if "{namespace}" in route.path:
         found.add(HTTPStatus.UNPROCESSABLE_ENTITY)
     if route.scope is not None:
         found |= {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}
-    if operation.of_run is not None:
+    if route.of_run is not None:
         found.add(HTTPStatus.UNAUTHORIZED)
-    if "If-Match" in operation.headers:
+    if "If-Match" in route.headers:
         found.add(HTTPStatus.PRECONDITION_FAILED)
-    return sorted((found | operation.extra_errors) - operation.missing_errors)
+    return sorted(found.union(route.extra_errors).difference(route.missing_errors))
 
 
 def response_of(status: int) -> dict[str, Any]:

@@ -10,9 +10,7 @@ from typing import Any, Final
 
 from peercron import api
 from peercron.api.endpoint import Endpoint
-from peercron.http import openapi
 from peercron.http.openapi import job_schemas
-from peercron.http.openapi.operation import Operation
 
 _MODULES: Final = [import_module(f"{api.__name__}.{found.name}") for found in iter_modules(api.__path__)]
 
@@ -26,35 +24,13 @@ def _endpoints(module: ModuleType) -> list[Endpoint[Any, Any]]:
     return [each for each in vars(module).values() if isinstance(each, Endpoint)]
 
 
-_OLD_TAGS = {
-    "health_checks": "health",
-    "jobs_toml": "job files",
-    "external_triggers": "triggers",
-    "shared_state": "state",
-    "client_sessions": "clients",
-    "module_reload": "modules",
-    "cluster_overview": "overview",
-}
-_OLD = {
-    _OLD_TAGS.get(found.name, found.name.replace("_", " ")): module
-    for found in iter_modules(openapi.__path__)
-    if found.name not in ("document", "tags", "slice_mode")
-    and hasattr(module := import_module(f"{openapi.__name__}.{found.name}"), "OPERATIONS")
-}
-OPERATIONS: Final[Mapping[str, Operation]] = {
-    key: each for module in _OLD.values() for key, each in module.OPERATIONS.items()
-}
-OLD_TAG_OF: Final = {key: tag for tag, module in _OLD.items() for key in module.OPERATIONS}
-
 #: Every declared endpoint -> its tag, in the order of their declarations.
 TAG_OF: Final = {endpoint: _tag(module) for module in _MODULES for endpoint in _endpoints(module)}
 #: Tag -> its description: the docstring of its module.
-TAGS: Final = {tag: module.__doc__ or "" for tag, module in _OLD.items()}
+TAGS: Final[dict[str, str]] = {}
 for _module in filter(_endpoints, _MODULES):
     TAGS.setdefault(_tag(_module), _module.__doc__ or "")  # of modules that share a tag, the first describes it
 #: Name of a type -> function that extends the type's schema with rules that Python annotations cannot express.
 REFINED: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {
-    name: refine
-    for module in (job_schemas, *_OLD.values(), *_MODULES)
-    for name, refine in getattr(module, "REFINED", {}).items()
+    name: refine for module in (job_schemas, *_MODULES) for name, refine in getattr(module, "REFINED", {}).items()
 }

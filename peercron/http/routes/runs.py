@@ -14,6 +14,7 @@ from aiohttp import web
 
 from peercron.api import runs as api
 from peercron.api.endpoint import NoFields, NoQuery
+from peercron.api.field_types import as_integer
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import CancelRun, Checkpoint, RunJob
 from peercron.core.model.runs import Run
@@ -23,7 +24,7 @@ from peercron.core.views import json_rows
 from peercron.core.views.history import run_of_row
 from peercron.errors import ConfigError, Problem, Refused, RunNotFound
 from peercron.http.auth import authenticate_attempt
-from peercron.http.body_fields import as_integer, read_fields
+from peercron.http.body_fields import read_fields
 from peercron.http.commit import commit
 from peercron.http.endpoints import serves, serves_response
 from peercron.http.errors import BadRequest

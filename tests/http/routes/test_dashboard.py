@@ -9,7 +9,6 @@ import pytest
 
 import peercron.http
 from peercron.http.app import ROUTES
-from peercron.http.openapi.document import template
 from tests.http.conftest import Site
 
 FOLDER = Path(peercron.http.__file__).parent / "ui"
@@ -53,7 +52,7 @@ def test_the_scripts_never_create_html_or_code_from_text() -> None:
 
 def test_the_scripts_use_only_existing_routes() -> None:
     """In the scripts, `path` is the path of the shown object. An action like `:run` may follow `path`."""
-    known = {re.sub(r"\{\w+\}", "{}", template(route.path)[0]): route for route in ROUTES}
+    known = {re.sub(r"\{\w+\}", "{}", route.endpoint.template): route.endpoint for route in ROUTES}
     bases = re.findall(r"[`\"](/v1/[^`\"?]*)", ALL)
     asked = {path for base in bases for path in _as_template(base)}
     for name, script in SCRIPTS.items():
