@@ -13,17 +13,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from peercron.core import placement
-from peercron.core.apply import (
-    apply,
-    attempts,
-    due_slots,
-    ledger,
-    member_sessions,
-    queue_deliveries,
-    runs,
-    slice_mode,
-)
+from peercron.core.apply import apply, attempts, due_slots, ledger, member_sessions, queue_deliveries, runs
 from peercron.core.apply import jobs as job
+from peercron.core.apply.modes import slice_mode
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.model.message_queues import QueueIndex

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.placement_history import note_unfit
-from peercron.core.apply.probe_triggers import note_probe
+from peercron.core.apply.triggers.probes import note_probe
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands import ReportHealth

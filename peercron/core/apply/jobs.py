@@ -14,10 +14,10 @@ from peercron.core.apply.health_results import drop_results_of_changed_checks, d
 from peercron.core.apply.incoming_payloads import keep_payload, payload_to_repeat
 from peercron.core.apply.job_locks import leave_lock_queue
 from peercron.core.apply.jobs_by_topic import index_triggers, too_many_listeners, unindex_triggers
+from peercron.core.apply.modes.slice_mode import arrange
 from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_item_runs import move_waiting_runs
 from peercron.core.apply.runs import admit, cancel, live_runs_and_shards, overlap_obstacle, update_waiting_runs
-from peercron.core.apply.slice_mode import arrange
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import ApplyJobs, DeleteJob, PauseJob, PutJob, ResumeJob, RunJob

@@ -8,11 +8,11 @@ from dataclasses import replace
 
 from peercron.core.apply.alerts.problems import forget_node, note_node
 from peercron.core.apply.attempts import lose_attempt
-from peercron.core.apply.contend_mode import remove_candidate_everywhere
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.feature_level import raise_level
 from peercron.core.apply.health_results import drop_passing_results_of_member, drop_results_of_session
 from peercron.core.apply.locks import drop_waiters_of_member
+from peercron.core.apply.modes.contend import remove_candidate_everywhere
 from peercron.core.apply.node_capacity_queues import renew_room_queues
 from peercron.core.apply.placement_history import note_ended, note_opened
 from peercron.core.apply.raft_configuration import forget_if_removed

@@ -18,7 +18,7 @@ from peercron.core.apply.message_queues import (
     notify_departure,
     remove_from_queue,
 )
-from peercron.core.apply.queue_mode import note_on_run
+from peercron.core.apply.modes.queue import note_on_run
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import AckItems, ExtendDelivery, NackItems, ReceiveItems

@@ -17,8 +17,8 @@ from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import begin_flow
 from peercron.core.apply.message_queues import DEPARTURES
+from peercron.core.apply.modes.queue import put_item_for_run
 from peercron.core.apply.queue_deliveries import create_delivery, remove_item_of_run, return_items, take_from_delivery
-from peercron.core.apply.queue_mode import put_item_for_run
 from peercron.core.apply.runs import advance, begin, end, take_turn, update_waiting_runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse

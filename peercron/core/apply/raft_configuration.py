@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from peercron.core.apply import slice_mode
 from peercron.core.apply.alerts.problems import forget_node
 from peercron.core.apply.feature_level import raise_level
 from peercron.core.apply.health_results import drop_results_about
+from peercron.core.apply.modes import slice_mode
 from peercron.core.apply.node_capacity_queues import renew_room_queues
 from peercron.core.apply.shared_state_history import forget_changes
 from peercron.core.cluster_state import ClusterState

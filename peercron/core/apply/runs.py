@@ -28,10 +28,10 @@ from peercron.core.apply.attempt_grants import NEXT_GRANT, SHARED_LEVEL, grant, 
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import add_run, begin_flow, has_begun, waits_for_flow
 from peercron.core.apply.job_locks import leave_lock_queue
+from peercron.core.apply.modes.queue import put_item_for_run
 from peercron.core.apply.node_capacity_queues import stop_waiting, wait_for_room
 from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_deliveries import settle_item_of_run
-from peercron.core.apply.queue_mode import put_item_for_run
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands import CancelRun

@@ -7,7 +7,7 @@ import re
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.leases import ENDS, begin_lease, drop_lease, refusal_of_ttl
 from peercron.core.apply.shared_state_history import note_change
-from peercron.core.apply.state_condition_triggers import evaluate_conditions, run_if_now_true
+from peercron.core.apply.triggers.state_conditions import evaluate_conditions, run_if_now_true
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import DeleteKey, IncrKey, PutKey

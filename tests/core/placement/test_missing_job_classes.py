@@ -24,7 +24,7 @@ from peercron.core.placement.missing_job_classes import refused as refused_by_me
 from peercron.core.planner.planner import Planner
 from peercron.core.reasons import words
 from peercron.core.views.explain import explain
-from tests.core.apply.test_contend_mode import contend
+from tests.core.apply.modes.test_contend import contend
 from tests.core.builders import NOW, cluster, done, finished, info, job, node_of, put, refused, run_row
 from tests.core.placement.modes.test_parallel import grant, shard
 

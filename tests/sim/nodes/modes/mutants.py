@@ -9,9 +9,10 @@ from typing import Any
 from unittest.mock import patch
 
 from peercron.core import placement
-from peercron.core.apply import attempt_grants, placement_history, queue_deliveries, state_condition_triggers
+from peercron.core.apply import attempt_grants, placement_history, queue_deliveries
 from peercron.core.apply import shared_state as key
 from peercron.core.apply.queue_deliveries import settle_item
+from peercron.core.apply.triggers import state_conditions as state_condition_triggers
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import SLICE_ENTRIES_PER_RECORD_MAX
 from peercron.core.model.jobs import Definition

@@ -5,7 +5,7 @@ A condition is evaluated before and after each change of a key that it reads.
 
 from __future__ import annotations
 
-from peercron.core.apply.event_triggers import run_on_event
+from peercron.core.apply.triggers.events import run_on_event
 from peercron.core.cluster_state import ClusterState
 from peercron.core.expressions.state_conditions import holds
 from peercron.core.model.triggers import ConditionTrigger

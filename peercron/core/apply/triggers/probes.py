@@ -7,7 +7,7 @@ says which.
 from __future__ import annotations
 
 from peercron.core import placement
-from peercron.core.apply.event_triggers import run_on_event
+from peercron.core.apply.triggers.events import run_on_event
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.health_checks import TRIGGER_CHECK, FileProbe
 from peercron.core.model.jobs import Job

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from peercron.core.apply import apply, queue_deliveries, queue_item_runs, queue_mode
+from peercron.core.apply import apply, queue_deliveries, queue_item_runs
 from peercron.core.apply import runs as run
+from peercron.core.apply.modes import queue as queue_mode
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal
 from peercron.core.commands import (

@@ -1,0 +1,1 @@
+"""The modes that have commands or replicated data of their own."""

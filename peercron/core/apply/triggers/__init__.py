@@ -1,0 +1,1 @@
+"""Triggers without a schedule: events, probes, and conditions on the shared state."""
