@@ -28,7 +28,10 @@ from peercron.clock import SystemClock
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
-from peercron.core.commands import AttemptFinished, Command, Fire, OpenSession, PutJob
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import Fire, PutJob
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.runs import AttemptFinished
 from peercron.core.feature_level import LEVEL
 from peercron.core.limits import LEDGER_KEPT_PER_JOB, RECENT_RUNS_KEPT
 from peercron.core.model.jobs import Definition

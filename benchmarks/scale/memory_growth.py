@@ -28,18 +28,11 @@ from benchmarks.scale.prepared_data_dirs import add_past_runs
 from peercron.core.apply import apply_proposal
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
-from peercron.core.commands import (
-    AttemptFinished,
-    AttemptStarted,
-    Command,
-    DeleteJob,
-    DeleteKey,
-    ExpireSession,
-    OpenSession,
-    Proposal,
-    PutJob,
-    PutKey,
-)
+from peercron.core.commands import Command, Proposal
+from peercron.core.commands.jobs import DeleteJob, PutJob
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import AttemptFinished, AttemptStarted
+from peercron.core.commands.shared_state import DeleteKey, PutKey
 from peercron.core.limits import LEDGER_KEPT, LEDGER_KEPT_PER_JOB
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import MemberInfo

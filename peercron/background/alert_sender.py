@@ -15,7 +15,7 @@ from peercron.alerts.message import Digest, Message, message_of
 from peercron.alerts.senders import PAGERDUTY_NOTICES_MAX, NotSent, Outbox, send
 from peercron.background.activity_report import report_since
 from peercron.clock import Clock
-from peercron.core.commands import BeginMessage, RecordDelivery
+from peercron.core.commands.alerts import BeginMessage, RecordDelivery
 from peercron.core.model.alerts import Channel, ChannelKind, Notice
 from peercron.core.schedule.quiet_hours import is_quiet, last_time_of_day
 from peercron.errors import PeercronError, ProposalError

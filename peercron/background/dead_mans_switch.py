@@ -12,7 +12,7 @@ from typing import Final
 import aiohttp
 
 from peercron.clock import Clock
-from peercron.core.commands import RecordPing
+from peercron.core.commands.alerts import RecordPing
 from peercron.errors import ProposalError
 from peercron.node.port import NodePort
 

@@ -14,7 +14,7 @@ from typing import Final
 from peercron.clock import Clock
 from peercron.core.apply.alerts.problems import ALERTS_LEVEL, problem_id
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import ReportProblems
+from peercron.core.commands.alerts import ReportProblems
 from peercron.core.doctor.finding import Severity
 from peercron.core.doctor.members import of_cluster
 from peercron.core.limits import PROBLEM_REPORTS_MAX

@@ -14,7 +14,8 @@ from typing import Final
 
 from peercron.consensus.messages import PROPOSAL_BYTES_MAX
 from peercron.core.command_result import Refusal, Refused, Verdict
-from peercron.core.commands import Command, Once, Proposal
+from peercron.core.commands import Command, Proposal
+from peercron.core.model.idempotency import Once
 from peercron.errors import Busy, NoLeader, OutcomeUnknown
 from peercron.errors import Refused as RefusedError
 from peercron.wire.codec import pack_proposal
