@@ -132,9 +132,8 @@ class Connection:
         # - A write with `retry` headers: the first node gets half. It has just answered, so it is unlikely to hang.
         # - Any other request: all nodes get equal parts.
         parts = (2 if retry else len(addresses)) if method in SAFE or again else 1
-        tries = retries.rounds(lambda: addresses, lambda: parts, waits_for_start=False)
         while True:
-            if (next_try := next(tries)) is None:
+            if (next_try := retries.next_try(addresses, parts, waits_for_start=False)) is None:
                 self.pause(PAUSE_S)
                 continue
             address, share_s = next_try
@@ -153,7 +152,7 @@ class Connection:
         Returns the addresses, rotated so that this node comes first, and the headers for retrying a write. If the
         headers are empty, the caller must not retry a write that may have arrived: it might be carried out twice.
         """
-        for place, (address, share_s) in enumerate(retries.round(self.addresses, lambda: len(self.addresses))):
+        for place, (address, share_s) in enumerate(retries.search(self.addresses)):
             try:
                 retry = retry_header(self._send(address, Request("GET", STATUS), share_s).headers)
             except Unreachable as error:

@@ -113,9 +113,8 @@ class AsyncConnection:
         if key and self._level == 0 and len(self.addresses) > 1:
             await self._await_live_node(retries)
         index = self._index
-        tries = retries.rounds(self._in_order, lambda: self._parts(method), waits_for_start=True)
         while True:
-            if (next_try := next(tries)) is None:
+            if (next_try := retries.next_try(self._in_order(), self._parts(method), waits_for_start=True)) is None:
                 await asyncio.sleep(PAUSE_S)
                 continue
             address, share_s = next_try
@@ -153,7 +152,7 @@ class AsyncConnection:
         The answer also has the current state index. A retried write needs it for the header Idempotency-Since. If no
         node answers, the write itself reports the error.
         """
-        for address, share_s in retries.round(self._in_order(), lambda: len(self.addresses)):
+        for address, share_s in retries.search(self._in_order()):
             try:
                 await self._send(address, Request("GET", STATUS, headers=self._headers), share_s)
             except Unreachable as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import cache
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -58,12 +59,17 @@ def arguments_of(given: JsonObject | Query) -> dict[str, Any]:
     >>> arguments_of(tokens.RevokeQuery(open=True)), arguments_of(tokens.RevokeQuery())
     ({'params': {'open': '1'}}, {})
     """
-    names = given.__struct_encode_fields__
-    defaults = [each.factory() if hasattr(each, "factory") else each for each in given.__struct_defaults__]
-    values = zip(names, msgspec.structs.astuple(given), strict=True)
-    unset = dict(zip(reversed(names), reversed(defaults), strict=False))
-    fields = {name: value for name, value in values if name not in unset or value != unset[name]}
+    values = zip(_fields_of(type(given)), msgspec.structs.astuple(given), strict=True)
+    fields = {name: value for (name, default), value in values if value != default}
     if isinstance(given, JsonObject):
         return {"body": fields}
     params = {name: str(int(value) if isinstance(value, bool) else value) for name, value in fields.items()}
     return {"params": params} if params else {}
+
+
+@cache
+def _fields_of(kind: Any) -> tuple[tuple[str, object], ...]:
+    """Return the name and the default of each field. No value equals the default of a required field."""
+    names = kind.__struct_encode_fields__
+    defaults = [each.factory() if hasattr(each, "factory") else each for each in kind.__struct_defaults__]
+    return tuple(zip(names, [msgspec.NODEFAULT] * (len(names) - len(defaults)) + defaults, strict=True))

@@ -6,6 +6,7 @@ import asyncio
 import secrets
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import cached_property
 from types import TracebackType
 from typing import Final, TypedDict
 
@@ -316,6 +317,6 @@ class Lock:
     def _what(self) -> str:
         return f"lock {self._options.name}"
 
-    @property
+    @cached_property
     def _path(self) -> dict[str, str]:
         return name_parameters("lock", self._options.name)

@@ -28,37 +28,40 @@ class RetryLoop:
         self._address, self._began_s = "", now_s()
         self.failover = Failover(self._began_s, timeout_s)
         self._unknown: OutcomeUnknown | None = None
+        #: The addresses of the current round, and those that it has not tried yet. Empty: no round is under way.
+        self._round: Sequence[str] = ()
+        self._left: Sequence[str] = ()
 
-    def round(self, addresses: Sequence[str], parts: Callable[[], int]) -> Iterator[Try]:
-        """Yield one try for each address. `parts` returns how many nodes, at most, share the time that is left."""
-        for place, address in enumerate(addresses):
-            self._address, self._began_s = address, self._now_s()
-            yield address, self.failover.share_s(addresses[place:], self._began_s, parts())
+    def search(self, addresses: Sequence[str]) -> Iterator[Try]:
+        """Yield one try for each address, to find a node that answers. The nodes share the time equally."""
+        return (self._begin(addresses[place:], len(addresses)) for place in range(len(addresses)))
 
-    def rounds(
-        self, order: Callable[[], Sequence[str]], parts: Callable[[], int], *, waits_for_start: bool
-    ) -> Iterator[Try | None]:
-        """Yield tries, round after round. None tells the caller to pause for PAUSE_S between two rounds.
+    def next_try(self, order: Sequence[str], parts: int, *, waits_for_start: bool) -> Try | None:
+        """Return the next try. None tells the caller to pause for PAUSE_S, because a round is over.
 
         Args:
-            order: returns the addresses for the next round.
-            parts: see `round`.
+            order: the addresses to try, if a new round begins now.
+            parts: how many nodes, at most, share the time that is left.
             waits_for_start: go on even if no node is running, because one may start before the timeout.
 
         Raises:
             PeercronError: the most informative error of all tries, when no further try makes sense.
         """
-        failover = self.failover
-        while True:
-            addresses = order()
-            for each in self.round(addresses, parts):
-                yield each
-                if failover.is_over(self._now_s()):
-                    break
-            all_down = failover.is_hopeless(addresses) or (failover.no_node_answered and self._unknown is not None)
-            if (all_down and not waits_for_start) or failover.is_over(self._now_s() + PAUSE_S):
-                raise self._unknown or failover.error
-            yield None
+        failover, is_new_round = self.failover, not self._round
+        if is_new_round:
+            self._round = self._left = order
+        if (left := self._left) and (is_new_round or not failover.is_over(self._now_s())):
+            self._left = left[1:]
+            return self._begin(left, parts)
+        all_down = failover.is_hopeless(self._round) or (failover.no_node_answered and self._unknown is not None)
+        if (all_down and not waits_for_start) or failover.is_over(self._now_s() + PAUSE_S):
+            raise self._unknown or failover.error
+        self._round = ()
+        return None
+
+    def _begin(self, left: Sequence[str], parts: int) -> Try:
+        self._address, self._began_s = left[0], self._now_s()
+        return left[0], self.failover.share_s(left, self._began_s, parts)
 
     def record(self, error: PeercronError) -> None:
         """Record that the current try has failed with one of WITHOUT_EFFECT."""
