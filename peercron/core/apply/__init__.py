@@ -17,11 +17,32 @@ from dataclasses import replace
 from peercron.core import feature_level as levels
 
 # These modules have the functions of the commands. Importing them fills APPLY.
-from peercron.core.apply import # noqa: F401
-    attempts, audit, backfill, calendars, cluster_pause, due_slots, health_results, incoming_payloads, job_file_uploads, jobs, leases, locks, member_sessions, members, message_queues, placement_history, placements, pools, queue_deliveries, queue_item_runs, runs, shared_state, snapshot_restore, tokens
-from peercron.core.apply.modes import contend as contend_mode
-from peercron.core.apply.triggers import events as event_triggers
-from peercron.core.apply.modes import slice_mode
+from peercron.core.apply import (  # noqa: F401
+    attempts,
+    audit,
+    backfill,
+    calendars,
+    cluster_pause,
+    due_slots,
+    health_results,
+    incoming_payloads,
+    job_file_uploads,
+    jobs,
+    leases,
+    locks,
+    member_sessions,
+    members,
+    message_queues,
+    placement_history,
+    placements,
+    pools,
+    queue_deliveries,
+    queue_item_runs,
+    runs,
+    shared_state,
+    snapshot_restore,
+    tokens,
+)
 from peercron.core.apply.alerts import (  # noqa: F401
     channels,
     problems,
@@ -32,9 +53,12 @@ from peercron.core.apply.flows import (  # noqa: F401
     retry_and_cancel,
 )
 from peercron.core.apply.flows.downstream_jobs import notify_followers
-from peercron.core.apply.modes import contend, slice_mode  # noqa: F401
-from peercron.core.apply.triggers import events  # noqa: F401
 from peercron.core.apply.idempotency import answer_once
+from peercron.core.apply.modes import (  # noqa: F401
+    contend,
+    slice_mode,
+)
+from peercron.core.apply.triggers import events  # noqa: F401
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import COMMANDS, Command, Proposal
