@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, field
-from enum import Enum
+from enum import Enum, auto
 from functools import cached_property
 from typing import Any, Final, Generic, TypeVar, get_args
 
@@ -37,12 +37,17 @@ class NotJson:
 
 
 class Reads(Enum):
-    """How a route reads the state. The value has the query parameters that control this."""
+    """How a route reads the state."""
 
-    NOTHING = ()
-    ONCE = ("consistency",)
+    NOTHING = auto()
+    ONCE = auto()
     #: The request can wait until the response has changed.
-    BLOCKING = ("consistency", "index", "wait")
+    BLOCKING = auto()
+
+    @property
+    def parameters(self) -> tuple[str, ...]:
+        """The query parameters that control the read."""
+        return {Reads.ONCE: ("consistency",), Reads.BLOCKING: ("consistency", "index", "wait")}.get(self, ())
 
 
 @dataclass(frozen=True, slots=True)

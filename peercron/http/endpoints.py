@@ -69,7 +69,7 @@ def serves_response(
         async def handle(request: web.Request) -> web.StreamResponse:
             return await handler(request, await parser.parse(request))
 
-        parameters = frozenset((*endpoint.reads.value, *parser.query_names))
+        parameters = frozenset((*endpoint.reads.parameters, *parser.query_names))
         return Route(endpoint, handle, parameters)
 
     return decorate

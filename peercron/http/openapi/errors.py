@@ -77,7 +77,7 @@ def refusals_of(route: Endpoint[Any, Any]) -> list[int]:
     found = set(_ALWAYS)
     if route.method != "GET":
         found |= _WRITES
-    elif "consistency" in route.reads.value:
+    elif "consistency" in route.reads.parameters:
         found.add(HTTPStatus.SERVICE_UNAVAILABLE)
     if "{" in route.path:
         found.add(HTTPStatus.NOT_FOUND)

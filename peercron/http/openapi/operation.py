@@ -15,7 +15,7 @@ from peercron.http.openapi.queries import query_schemas
 
 def query_of(endpoint: Endpoint[Any, Any]) -> dict[str, dict[str, Any]]:
     """Return name -> schema for each parameter of the query."""
-    reads = {name: schema for name, schema in query_schemas(ReadQuery).items() if name in endpoint.reads.value}
+    reads = {name: schema for name, schema in query_schemas(ReadQuery).items() if name in endpoint.reads.parameters}
     return reads | (query_schemas(endpoint.takes) if issubclass(endpoint.takes, Query) else {})
 
 
