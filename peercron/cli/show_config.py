@@ -44,7 +44,7 @@ def show(origin: bool, **flags: Any) -> None:
     except ConfigError as error:
         problems = error
     rows = [{"key": key, "value": _json_value(value), "origin": values[key].origin} for key, value in shown.items()]
-    columns: tuple[Column[Row], ...] = [
+    columns: list[Column[Row]] = [
         Column("KEY", lambda row: row["key"]),
         Column("VALUE", lambda row: _text(row["value"])),
         Column("ORIGIN", lambda row: row["origin"], wide=not origin),

@@ -18,7 +18,7 @@ from peercron.consensus.journal import JournalDamaged
 from peercron.consensus.raft import KernelMismatch
 from peercron.consensus.snapshot_store import SnapshotDamaged
 from peercron.core.command_result import Refusal
-from peercron.core.commands import CreateToken
+from peercron.core.commands.tokens import CreateToken
 from peercron.core.feature_level import SINCE
 from peercron.core.model.idempotency import Once
 from peercron.daemon.disconnect_when_killed import free_memory_last

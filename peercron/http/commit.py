@@ -8,8 +8,10 @@ from contextlib import suppress
 from aiohttp import web
 
 from peercron.core.command_result import Done
-from peercron.core.commands import Command, Once, RecordChange
+from peercron.core.commands import Command
+from peercron.core.commands.audit import RecordChange
 from peercron.core.limits import NAME_LENGTH_MAX
+from peercron.core.model.idempotency import Once
 from peercron.errors import ProposalError
 from peercron.http.auth import caller_of
 from peercron.http.errors import BadRequest

@@ -8,7 +8,7 @@ import secrets
 from aiohttp import web
 
 from peercron.core.command_result import Done
-from peercron.core.commands import AdoptJobs, ApplyJobs, StageJobs
+from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, StageJobs
 from peercron.core.feature_level import SINCE
 from peercron.http.commit import commit, idempotency_key
 from peercron.http.interfaces import node_of

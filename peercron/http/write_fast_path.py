@@ -22,7 +22,9 @@ from peercron.api.endpoint import JSON
 from peercron.api.field_types import NAME
 from peercron.api.frames import PREFER_ACCEPTED, RequestFrame, ResponseFrame
 from peercron.core.command_result import Done
-from peercron.core.commands import Once, PutKey, ReleaseLock
+from peercron.core.commands.locks import ReleaseLock
+from peercron.core.commands.shared_state import PutKey
+from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import Scope
 from peercron.errors import Refused
 from peercron.http.auth import CALLER, REQUIRED_SCOPE, TOKEN_SYNC, authorize_again, caller_of

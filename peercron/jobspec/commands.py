@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from peercron.core.commands import ApplyJobs
+from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.jobs import Definition
 from peercron.errors import ConfigError

@@ -13,8 +13,9 @@ from peercron.config.settings import Settings
 from peercron.core.apply.idempotency import LEVEL as ONCE_LEVEL
 from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done, Refusal
-from peercron.core.commands import Command, Once, Proposal
+from peercron.core.commands import Command, Proposal
 from peercron.core.feature_level import level_of_named_field
+from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
 from peercron.core.reasons import words
 from peercron.errors import NoLeader

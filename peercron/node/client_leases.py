@@ -11,7 +11,7 @@ from typing import Any, Final
 from peercron.clock import Clock
 from peercron.consensus.member_leases import CLOCK_RATE_SHARE
 from peercron.core.command_result import Verdict
-from peercron.core.commands import ExpireLease
+from peercron.core.commands.leases import ExpireLease
 from peercron.core.timer_queue import TimerQueue
 from peercron.errors import Busy, NoLeader, Refused
 from peercron.node.leader_requests import LeaderRequests

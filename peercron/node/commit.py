@@ -6,8 +6,9 @@ import logging
 
 from peercron.core.apply.audit import DATA_CHANGES, change_of
 from peercron.core.command_result import Done
-from peercron.core.commands import Command, Once
+from peercron.core.commands import Command
 from peercron.core.commands.size_limits import oversize
+from peercron.core.model.idempotency import Once
 from peercron.errors import OutcomeUnknown, Refused
 from peercron.node.port import NodePort
 

@@ -21,7 +21,7 @@ from typing import Final
 
 from peercron.api.credentials import digest_of, founding_token
 from peercron.consensus.log_entry import BATCH, Entry
-from peercron.core.commands import CreateToken
+from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import KnownTokens, Scope, Token
 from peercron.errors import ConfigError, Problem
 from peercron.node.data_dir import DataDir, Identity, cluster_name

@@ -6,7 +6,7 @@ import asyncio
 from typing import Final
 
 from peercron.core.command_result import Done, Verdict
-from peercron.core.commands import ReportHealth
+from peercron.core.commands.health_results import ReportHealth
 from peercron.core.limits import HEALTH_DETAIL_LENGTH_MAX, HEALTH_REPORTS_MAX
 from peercron.core.model.health_results import HealthReport
 from peercron.core.reconciler.health_checks import AssignedCheck, assigned_checks

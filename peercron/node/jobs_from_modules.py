@@ -17,7 +17,8 @@ from typing import Final, NamedTuple, Protocol
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
-from peercron.core.commands import ApplyJobs, Command
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import ApplyJobs
 from peercron.errors import ConfigError, Problem, ProposalError
 from peercron.execution.interfaces import Executor, ImportedModule
 from peercron.jobspec.parse import JobsDocument, read_document

@@ -13,8 +13,7 @@ from typing import Final
 
 from peercron.clock import Clock
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import AcquireLock, ForsakeLock
-from peercron.core.commands.locks import Granted, Waiting, lock_result
+from peercron.core.commands.locks import AcquireLock, ForsakeLock, Granted, Waiting, lock_result
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused
 from peercron.node.commit import TIMEOUT_S, propose
 from peercron.node.disconnects import ClientDisconnected, DisconnectMonitor, IsAbandoned

@@ -14,7 +14,7 @@ from peercron.config.timeouts import Timers
 from peercron.consensus.driver import Driver
 from peercron.consensus.member_leases import Session, SessionLease, SessionLeases
 from peercron.core.command_result import Done
-from peercron.core.commands import ExpireSession, OpenSession
+from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.feature_level import info_in_level
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.reasons import words

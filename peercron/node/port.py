@@ -11,8 +11,9 @@ from peercron.api.slice_mode import Slices
 from peercron.config.settings import Settings
 from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done
-from peercron.core.commands import Command, Once
+from peercron.core.commands import Command
 from peercron.core.model.history_rows import HistoryRow, Incident
+from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
 from peercron.history.history_file import Answer, Gap, Question
 from peercron.node.jobs_from_modules import ModuleResult

@@ -11,7 +11,8 @@ from peercron.clock import Clock
 from peercron.consensus.driver import Driver
 from peercron.consensus.proposer import Proposer
 from peercron.core.command_result import Done, Verdict
-from peercron.core.commands import Command, Once
+from peercron.core.commands import Command
+from peercron.core.model.idempotency import Once
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError
 
 #: How often the deadlines of pending proposals are checked.

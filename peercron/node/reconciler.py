@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from peercron.clock import Clock
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import AttemptFinished, AttemptReady, AttemptStarted, Command, Contend
-from peercron.core.commands.runs import NEVER_STARTED
+from peercron.core.commands import Command
+from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptReady, AttemptStarted, Contend
 from peercron.core.limits import CALLS_PER_UNSTARTED
 from peercron.core.model.jobs import Definition
 from peercron.core.model.params import variable

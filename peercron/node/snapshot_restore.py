@@ -15,7 +15,8 @@ from typing import Final
 
 from peercron.core.apply.audit import change_of
 from peercron.core.command_result import Done
-from peercron.core.commands import AbandonRestore, AdoptSnapshot, BeginRestore, Command, EndRuns, StageSnapshot
+from peercron.core.commands import Command
+from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused, SnapshotDamaged
 from peercron.node.commit import TIMEOUT_S, log_change
 from peercron.node.port import NodePort

@@ -10,7 +10,8 @@ from peercron.core.apply import apply_proposal
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
-from peercron.core.commands import AbandonRestore, AdoptSnapshot, BeginRestore, Command, Proposal, StageSnapshot
+from peercron.core.commands import Command, Proposal
+from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, StageSnapshot
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.event_statistics import Statistics
 from peercron.core.model.members import Configuration

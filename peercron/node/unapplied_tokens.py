@@ -12,7 +12,9 @@ from collections.abc import Iterable, Iterator
 from peercron.consensus.log_entry import BATCH, Entry
 from peercron.core.apply.tokens import create_token, revoke_token
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import AdoptSnapshot, CreateToken, Proposal, RevokeToken
+from peercron.core.commands import Proposal
+from peercron.core.commands.snapshot_restore import AdoptSnapshot
+from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.model.tokens import KnownTokens
 from peercron.core.stored_format import TAGS
 from peercron.errors import TooOld

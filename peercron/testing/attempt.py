@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import Checkpoint
+from peercron.core.commands.runs import Checkpoint
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.placement.shard_actions import does_work_of_slot, holder_of

@@ -14,17 +14,10 @@ from typing import Any, Protocol, TypeVar
 from peercron.client.request_encoding import DEFAULT_NAMESPACE, as_json, key_parts, name_parts, seconds
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
-from peercron.core.commands import (
-    AcquireLock,
-    Command,
-    DeleteKey,
-    ForsakeLock,
-    IncrKey,
-    PutItem,
-    PutKey,
-    ReleaseLock,
-)
-from peercron.core.commands.locks import Waiting, lock_result
+from peercron.core.commands import Command
+from peercron.core.commands.locks import AcquireLock, ForsakeLock, ReleaseLock, Waiting, lock_result
+from peercron.core.commands.message_queues import PutItem
+from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.model.locks import Claim, Lock, LockKind
 from peercron.core.model.shared_state import Key
 from peercron.core.placement.shard_actions import holder_of

@@ -14,20 +14,12 @@ from peercron.clock import ManualClock
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refused, Verdict
-from peercron.core.commands import (
-    AttemptFinished,
-    AttemptReady,
-    AttemptStarted,
-    CallHook,
-    CancelRun,
-    Command,
-    Contend,
-    ExpireLease,
-    ExpireSession,
-    OpenSession,
-    PutJob,
-    RunJob,
-)
+from peercron.core.commands import Command
+from peercron.core.commands.external_triggers import CallHook
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import AttemptFinished, AttemptReady, AttemptStarted, CancelRun, Contend, RunJob
 from peercron.core.commands.size_limits import oversize
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.incoming_payloads import Payload

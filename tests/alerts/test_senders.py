@@ -28,7 +28,8 @@ from peercron.alerts.mail import MailSettings
 from peercron.alerts.message import Digest, Message, message_of
 from peercron.alerts.run_command import run_command
 from peercron.alerts.senders import NotSent, Outbox, send
-from peercron.core.commands import RunJob, SetChannel
+from peercron.core.commands.alerts import SetChannel
+from peercron.core.commands.runs import RunJob
 from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, Problem, ProblemKind
 from peercron.core.model.policies import Mode, Notify
 from peercron.core.model.runs import AttemptState

@@ -10,7 +10,8 @@ import pytest
 from peercron.alerts.mail import MailSettings
 from peercron.alerts.senders import Outbox
 from peercron.background.outage_alerts import NEXT_NODE_S, RETRY_S, TOLD_AFTER_S, OutageAlerts
-from peercron.core.commands import OpenSession, RouteAlerts, SetChannel
+from peercron.core.commands.alerts import RouteAlerts, SetChannel
+from peercron.core.commands.members import OpenSession
 from peercron.core.model.alerts import ChannelKind
 from peercron.http.interfaces import BACKGROUND
 from tests.core.builders import info

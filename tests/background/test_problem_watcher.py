@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from peercron.background.problem_watcher import LOOK_EVERY_S, STEADY_S, ProblemWatcher
-from peercron.core.commands import AckItems, NackItems, PutItem, ReceiveItems
+from peercron.core.commands.message_queues import AckItems, NackItems, PutItem, ReceiveItems
 from peercron.doctor import node as node_findings
 from peercron.telemetry.counters import Gauges
 from tests.http.conftest import Site

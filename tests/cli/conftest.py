@@ -19,7 +19,7 @@ from peercron.cli.root import cli
 from peercron.clock import ManualClock
 from peercron.config.settings import load
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import OpenSession
+from peercron.core.commands.members import OpenSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
 from peercron.http.app import serve

@@ -19,7 +19,8 @@ from peercron.api.credentials import run_credential
 from peercron.cli import lock_watchdog, run_under_lock
 from peercron.cli.locks import _owner
 from peercron.client import Connection
-from peercron.core.commands import ExpireLease, ReleaseLock
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.locks import ReleaseLock
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING
 
@@ -302,7 +303,8 @@ def test_inside_a_run_the_default_address_is_the_node_that_started_it(shell: She
 
 
 def _attempt(shell: Shell) -> tuple[str, int]:
-    from peercron.core.commands import PutJob, RunJob
+    from peercron.core.commands.jobs import PutJob
+    from peercron.core.commands.runs import RunJob
     from peercron.core.model.triggers import ManualTrigger
     from tests.core.builders import definition
 

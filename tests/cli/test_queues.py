@@ -9,7 +9,7 @@ import pytest
 
 from peercron.cli import queues
 from peercron.client import Answer, Connection
-from peercron.core.commands import AckItems, PutItem
+from peercron.core.commands.message_queues import AckItems, PutItem
 from peercron.errors import OutcomeUnknown
 from tests.cli.conftest import Shell
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from peercron.cli.options import Options
 from peercron.cli.runs import run_columns
-from peercron.core.commands import AttemptFinished, CallHook, PutJob
+from peercron.core.commands.external_triggers import CallHook
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.runs import AttemptFinished
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import HookTrigger

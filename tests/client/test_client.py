@@ -16,7 +16,8 @@ from peercron.client import Change, Client, Entry
 from peercron.client.blocking_connection import Answer
 from peercron.client.request_encoding import Request
 from peercron.core.apply import idempotency, shared_state_history
-from peercron.core.commands import CreateToken, PutKey
+from peercron.core.commands.shared_state import PutKey
+from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.tokens import Scope
 from peercron.errors import Compacted, ConfigError, NoLeader, OutcomeUnknown, Refused, Unreachable

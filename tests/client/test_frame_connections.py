@@ -19,7 +19,9 @@ from peercron.client.connection import SEPARATE_REQUESTS_MAX, AsyncConnection
 from peercron.client.frame_connections import FrameConnection
 from peercron.client.idempotency import STATUS
 from peercron.client.request_encoding import Request
-from peercron.core.commands import CreateToken, ExpireLease, ReleaseLock, RevokeToken
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.locks import ReleaseLock
+from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.model.tokens import Scope
 from peercron.errors import Busy, ConfigError, LeaseLost, OutcomeUnknown, Refused
 from peercron.http import app

@@ -10,7 +10,8 @@ import pytest
 from peercron.client import Client, Lock
 from peercron.client.leases import SLEEP_S_MAX, Grant, Lease, RenewedLease
 from peercron.clock import LeaseClock, ManualClock
-from peercron.core.commands import ExpireLease, ReleaseLock
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.locks import ReleaseLock
 from peercron.errors import LeaseLost, NoLeader, Refused, Unreachable
 from tests.client.refused_addresses import REFUSING
 from tests.client.stalling_proxy import held_answers

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from peercron.client import Client
-from peercron.core.commands import ExpireLease
+from peercron.core.commands.leases import ExpireLease
 from peercron.errors import LeaseLost, Refused, Unreachable
 from tests.http.conftest import Site
 

@@ -12,7 +12,8 @@ import pytest
 
 from peercron.client import Client
 from peercron.client.leases import Lease
-from peercron.core.commands import CloseClient, ExpireLease, ReleaseLock
+from peercron.core.commands.leases import CloseClient, ExpireLease
+from peercron.core.commands.locks import ReleaseLock
 from peercron.core.model.leases import LeaseKind
 from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused
 from tests.http.conftest import Site, StartSite

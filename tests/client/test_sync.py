@@ -26,7 +26,7 @@ from peercron.client.sync import SyncDelivery, SyncItem, SyncJobs, SyncState
 from peercron.clock import ManualClock
 from peercron.config.settings import load
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import OpenSession
+from peercron.core.commands.members import OpenSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
 from peercron.errors import ConfigError, LeaseLost, PeercronError, Refused

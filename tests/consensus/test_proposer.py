@@ -8,7 +8,9 @@ import pytest
 
 from peercron.consensus.proposer import Proposer
 from peercron.core.command_result import Done, Refusal, Refused
-from peercron.core.commands import Proposal, PutKey, RunJob
+from peercron.core.commands import Proposal
+from peercron.core.commands.runs import RunJob
+from peercron.core.commands.shared_state import PutKey
 from peercron.errors import Busy, NoLeader, OutcomeUnknown
 from peercron.errors import Refused as RefusedError
 from peercron.wire.codec import pack_proposal, unpack_proposal

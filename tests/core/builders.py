@@ -8,7 +8,10 @@ from typing import Any
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
-from peercron.core.commands import AttemptFinished, AttemptStarted, Command, Fire, OpenSession, PlaceRun, PutJob
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import Fire, PutJob
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.runs import AttemptFinished, AttemptStarted, PlaceRun
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import MemberInfo, Role

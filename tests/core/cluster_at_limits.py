@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from peercron.core.commands import ExpireSession, OpenSession
+from peercron.core.commands.members import ExpireSession, OpenSession
 from tests.core.random_alerts import some_alert_command
 from tests.core.random_commands import some_command
 from tests.core.test_simulated_cluster import Play

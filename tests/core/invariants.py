@@ -12,7 +12,8 @@ from functools import lru_cache, partial
 from itertools import pairwise
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import Command, RetryFlow
+from peercron.core.commands import Command
+from peercron.core.commands.runs import RetryFlow
 from peercron.core.limits import (
     ANSWERS_KEPT,
     CHANGES_KEPT,

@@ -6,11 +6,10 @@ from dataclasses import replace
 from random import Random
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import (
+from peercron.core.commands import Command
+from peercron.core.commands.alerts import (
     BeginMessage,
-    Command,
     DeleteChannel,
-    PutJob,
     RecordDelivery,
     RecordPing,
     ReportProblems,
@@ -18,6 +17,7 @@ from peercron.core.commands import (
     SetChannel,
     SilenceAlerts,
 )
+from peercron.core.commands.jobs import PutJob
 from peercron.core.model.alerts import ChannelKind, ProblemKind, ProblemReport
 from peercron.core.model.policies import Notify
 from tests.core.builders import HOUR

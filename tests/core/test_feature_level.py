@@ -12,7 +12,9 @@ from peercron.core.apply import apply, apply_proposal
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
-from peercron.core.commands import Command, OpenSession, Proposal, PutKey
+from peercron.core.commands import Command, Proposal
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.feature_level import LEVEL, RELEASES, SINCE, info_in_level, level_of, objection
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat

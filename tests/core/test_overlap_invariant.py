@@ -6,7 +6,8 @@ import pytest
 
 from peercron.core.apply import runs
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import Command, RetryFlow, RunJob
+from peercron.core.commands import Command
+from peercron.core.commands.runs import RetryFlow, RunJob
 from peercron.core.queries.misfire_and_overlap import Admission
 from tests.core.apply.flows.test_flows import FAILED, MONDAY, TUESDAY, begin, end, pipeline
 from tests.core.builders import done

@@ -10,22 +10,18 @@ import pytest
 
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import (
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob, ResumeJob
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import (
+    NEVER_STARTED,
     AttemptFinished,
     AttemptReady,
     AttemptStarted,
     CancelRun,
-    Command,
     Contend,
-    DeleteJob,
-    ExpireSession,
-    OpenSession,
-    PauseJob,
-    PutJob,
-    ResumeJob,
     RunJob,
 )
-from peercron.core.commands.runs import NEVER_STARTED
 from peercron.core.model.policies import (
     Concurrency,
     Guarantee,

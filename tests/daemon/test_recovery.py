@@ -20,7 +20,9 @@ from peercron.consensus.journal import Journal
 from peercron.consensus.log_storage import LogStorage
 from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotStore
-from peercron.core.commands import OpenSession, Proposal, PutKey
+from peercron.core.commands import Proposal
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Configuration, MemberInfo, Seat
 from peercron.daemon.recovery import SurvivingMember

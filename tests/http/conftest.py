@@ -25,10 +25,14 @@ from peercron.core.apply.idempotency import answer_once
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done
-from peercron.core.commands import AdoptSnapshot, AttemptFinished, AttemptStarted, Command, Once, OpenSession
+from peercron.core.commands import Command
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.runs import AttemptFinished, AttemptStarted
+from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.event_statistics import Statistics
+from peercron.core.model.idempotency import Once
 from peercron.core.model.members import Configuration, MemberInfo
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.tokens import KnownTokens

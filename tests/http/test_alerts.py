@@ -15,7 +15,7 @@ from peercron.background import alert_sender
 from peercron.background.alert_sender import GATHER_MS, PAUSE_MS, RETRY_S_MIN, AlertSender
 from peercron.background.problem_watcher import ProblemWatcher
 from peercron.core.apply import apply
-from peercron.core.commands import ResumeCluster
+from peercron.core.commands.cluster_pause import ResumeCluster
 from peercron.core.model.runs import AttemptState
 from peercron.core.planner.planner import Planner
 from peercron.errors import Refused

@@ -13,7 +13,8 @@ from typing import Any
 import pytest
 
 from peercron.api.credentials import ROOT_MS, digest_of, fresh_token, root_credential, run_credential
-from peercron.core.commands import CreateToken, PutKey, RevokeToken
+from peercron.core.commands.shared_state import PutKey
+from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.model.tokens import KnownTokens, Scope, Token, allowed
 from peercron.errors import NoLeader
 from peercron.http.app import ROUTES

@@ -10,7 +10,7 @@ import pytest
 
 from peercron.api.batches import OPERATIONS_MAX
 from peercron.api.credentials import digest_of, fresh_token
-from peercron.core.commands import CreateToken
+from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import Scope
 from peercron.errors import Busy, NoLeader, OutcomeUnknown
 from peercron.http.commit import IDEMPOTENCY_KEY_MAX

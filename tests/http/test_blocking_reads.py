@@ -9,7 +9,7 @@ import pytest
 
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DeleteJob, PauseJob
+from peercron.core.commands.jobs import DeleteJob, PauseJob
 from peercron.core.model.jobs import Job
 from peercron.http.response import LastChanges
 from peercron.http.routes import jobs

@@ -9,7 +9,9 @@ import logging
 import pytest
 
 from peercron.core.command_result import Done
-from peercron.core.commands import Command, CreateToken, Once
+from peercron.core.commands import Command
+from peercron.core.commands.tokens import CreateToken
+from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import Scope
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Refused
 from peercron.http.errors import SERVER_LOG

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from peercron.api.credentials import digest_of, fresh_token, run_credential
-from peercron.core.commands import CreateToken
+from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import Scope
 from peercron.errors import ConfigError, LeaseLost, NoLeader, OutcomeUnknown, Refused
 from peercron.jobs import cluster_client

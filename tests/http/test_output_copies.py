@@ -18,7 +18,7 @@ from peercron.alerts.message import Message
 from peercron.background import output_mailer
 from peercron.background.output_retention import OutputRetention
 from peercron.background.output_sender import LOOK_EVERY_S, RECENT_S, OutputSender, keepers
-from peercron.core.commands import ExpireSession, OpenSession
+from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.limits import RUNS_KEPT_PER_JOB
 from peercron.core.model.members import Role
 from peercron.core.queries.runs import find_run

@@ -12,7 +12,7 @@ import pytest
 
 from peercron.core.apply import shared_state_history
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DeleteKey, PutKey
+from peercron.core.commands.shared_state import DeleteKey, PutKey
 from peercron.errors import Compacted, Refused
 from peercron.http import streaming
 from peercron.node import shared_state_feed

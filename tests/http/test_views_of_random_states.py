@@ -13,7 +13,8 @@ import pytest
 from peercron.api.credentials import digest_of, fresh_token
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import CreateToken, PutItem
+from peercron.core.commands.message_queues import PutItem
+from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.packed_flows import flows_of
 from peercron.core.queries.runs import recent_runs

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
-from peercron.core.commands import ApplyJobs, PutJob
+from peercron.core.commands.jobs import ApplyJobs, PutJob
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.jobs import Definition
 from peercron.jobspec.jobs_toml import to_toml

@@ -14,7 +14,8 @@ from hypothesis import strategies as st
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
-from peercron.core.commands import AcquireLock, ExpireLease, ReleaseLock
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.locks import AcquireLock, ReleaseLock
 from peercron.core.model.locks import Claim, LockKind
 from tests.core.builders import NOW, cluster
 from tests.linearizable import Lock, Operation, check, expirations

@@ -9,7 +9,8 @@ import pytest
 
 from peercron.core.apply import apply
 from peercron.core.command_result import Done
-from peercron.core.commands import AckItems, ExpireLease, NackItems, PutItem, PutQueue, ReceiveItems
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.message_queues import AckItems, NackItems, PutItem, PutQueue, ReceiveItems
 from tests.core.builders import NOW, cluster
 from tests.linearizable import FIFO, Operation, check, expirations
 

@@ -11,7 +11,8 @@ import pytest
 from peercron.clock import ManualClock
 from peercron.core.apply import apply
 from peercron.core.command_result import Done, Verdict
-from peercron.core.commands import Command, ExpireLease, OpenClient
+from peercron.core.commands import Command
+from peercron.core.commands.leases import ExpireLease, OpenClient
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, Refused
 from peercron.node import client_leases
 from peercron.node.client_leases import Leases

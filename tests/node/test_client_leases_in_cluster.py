@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.commands import OpenClient, PutKey
+from peercron.core.commands.leases import OpenClient
+from peercron.core.commands.shared_state import PutKey
 from peercron.errors import NoLeader, Refused
 from peercron.node import NodeApi
 from tests.sim.nodes.clients import Request, write

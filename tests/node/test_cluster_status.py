@@ -13,7 +13,7 @@ from peercron.consensus.clock_offsets import MovedClock
 from peercron.core.apply import apply
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DrainMember, ExpireSession, Invite, OpenSession
+from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import Configuration, MemberInfo, Role
 from peercron.node.cluster_status import ClusterStatus

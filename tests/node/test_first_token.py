@@ -9,7 +9,7 @@ import pytest
 
 from peercron.api.credentials import digest_of, is_token
 from peercron.consensus.log_entry import BATCH, NO_OP, Entry
-from peercron.core.commands import CreateToken
+from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import KnownTokens, Scope, Token
 from peercron.errors import ConfigError
 from peercron.node.data_dir import DataDir, Identity

@@ -9,7 +9,10 @@ import pytest
 
 from peercron.core.apply import apply
 from peercron.core.command_result import Verdict
-from peercron.core.commands import Command, ExpireSession, OpenSession, PutJob, ReportHealth
+from peercron.core.commands import Command
+from peercron.core.commands.health_results import ReportHealth
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.limits import HEALTH_REPORTS_MAX
 from peercron.core.model.health_checks import Check, EndpointProbe, Probe
 from peercron.errors import NoLeader, OutcomeUnknown

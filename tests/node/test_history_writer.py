@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DeleteJob
+from peercron.core.commands.jobs import DeleteJob
 from peercron.core.limits import RUNS_KEPT_PER_JOB
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.policies import Keep

@@ -12,7 +12,8 @@ from peercron.clock import ManualClock
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
-from peercron.core.commands import ApplyJobs, Command, PauseJob, PutJob
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import ApplyJobs, PauseJob, PutJob
 from peercron.errors import NoLeader, Refused
 from peercron.execution.interfaces import ImportedModule
 from peercron.jobspec.parse import JobsDocument, read_document, read_job

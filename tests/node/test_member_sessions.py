@@ -15,7 +15,8 @@ from peercron.config.timeouts import PROFILES
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
-from peercron.core.commands import Command, ExpireSession, OpenSession
+from peercron.core.commands import Command
+from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
 from peercron.errors import DataDirError, NoLeader, OutcomeUnknown

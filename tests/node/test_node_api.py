@@ -12,8 +12,9 @@ import pytest
 from peercron.clock import ManualClock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
-from peercron.core.commands import Once, PutKey
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.feature_level import LEVEL
+from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
 from peercron.daemon import run
 from peercron.errors import NoLeader

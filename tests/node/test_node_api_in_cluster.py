@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.commands import PutKey
+from peercron.core.commands.shared_state import PutKey
 from peercron.errors import NoLeader
 from peercron.node import NodeApi
 from tests.sim.nodes.clients import write

@@ -12,7 +12,10 @@ import pytest
 from peercron.clock import ManualClock
 from peercron.consensus.clock_offsets import ClockOffsets
 from peercron.core.command_result import Verdict
-from peercron.core.commands import Command, DrainMember, Fire, PlaceRun, RunJob
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import Fire
+from peercron.core.commands.members import DrainMember
+from peercron.core.commands.runs import PlaceRun, RunJob
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.errors import Busy, OutcomeUnknown

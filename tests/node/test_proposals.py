@@ -12,7 +12,8 @@ from peercron.clock import ManualClock
 from peercron.consensus.driver import Driver
 from peercron.consensus.proposer import Proposer
 from peercron.core.command_result import Done, Refusal, Refused
-from peercron.core.commands import Once, RunJob
+from peercron.core.commands.runs import RunJob
+from peercron.core.model.idempotency import Once
 from peercron.errors import Busy, NoLeader, OutcomeUnknown
 from peercron.node.proposals import Proposals
 from peercron.telemetry.counters import Counters

@@ -11,7 +11,9 @@ import pytest
 from peercron.clock import ManualClock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
-from peercron.core.commands import CallHook, Command, Contend, PlaceRun, RunJob
+from peercron.core.commands import Command
+from peercron.core.commands.external_triggers import CallHook
+from peercron.core.commands.runs import Contend, PlaceRun, RunJob
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.policies import Mode, OnDisconnect
 from peercron.core.model.triggers import HookTrigger

@@ -12,7 +12,8 @@ import pytest
 from peercron.clock import ManualClock
 from peercron.core.apply import apply
 from peercron.core.command_result import Refusal, Refused, Verdict
-from peercron.core.commands import AttemptFinished, AttemptReady, AttemptStarted, CancelRun, Command, Contend
+from peercron.core.commands import Command
+from peercron.core.commands.runs import AttemptFinished, AttemptReady, AttemptStarted, CancelRun, Contend
 from peercron.core.feature_level import level_of
 from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_UNSTARTED_MAX
 from peercron.core.model.policies import Guarantee, Mode

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.commands import CancelRun, RunJob
+from peercron.core.commands.runs import CancelRun, RunJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee, Retry
 from peercron.core.model.runs import Run

@@ -14,7 +14,8 @@ import pytest
 from peercron.clock import Clock, ManualClock, SystemClock
 from peercron.config.timeouts import Timers
 from peercron.core.command_result import Verdict
-from peercron.core.commands import Command, ExpireSession
+from peercron.core.commands import Command
+from peercron.core.commands.members import ExpireSession
 from peercron.core.model.members import Member, MemberInfo, Role
 from peercron.errors import NoLeader
 from peercron.node.data_dir import Identity

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.commands import PutKey
+from peercron.core.commands.shared_state import PutKey
 from peercron.errors import OutcomeUnknown
 from peercron.node import NodeApi
 from peercron.node.member_sessions import NodeSessions

@@ -11,7 +11,10 @@ from peercron.core import feature_level
 from peercron.core.apply import APPLY
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
-from peercron.core.commands import Command, OpenSession, PauseJob, Proposal, PutJob, PutKey
+from peercron.core.commands import Command, Proposal
+from peercron.core.commands.jobs import PauseJob, PutJob
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.members import Configuration, MemberInfo, Seat
 from peercron.errors import TooOld
 from peercron.node.state_machine import StateMachine

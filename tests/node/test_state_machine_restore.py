@@ -8,16 +8,10 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
-from peercron.core.commands import (
-    AbandonRestore,
-    AdoptSnapshot,
-    BeginRestore,
-    Command,
-    OpenSession,
-    Proposal,
-    PutKey,
-    StageSnapshot,
-)
+from peercron.core.commands import Command, Proposal
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.shared_state import PutKey
+from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, StageSnapshot
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
 from peercron.errors import TooOld

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.commands import OpenClient
+from peercron.core.commands.leases import OpenClient
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.policies import Mode
 from peercron.core.model.task_kinds import CommandTask

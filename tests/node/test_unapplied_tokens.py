@@ -7,7 +7,10 @@ import pytest
 from peercron.consensus.log_entry import BATCH, NO_OP, Entry
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import AdoptSnapshot, Command, CreateToken, Proposal, PutKey, RevokeToken
+from peercron.core.commands import Command, Proposal
+from peercron.core.commands.shared_state import PutKey
+from peercron.core.commands.snapshot_restore import AdoptSnapshot
+from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.tokens import Scope, Token
 from peercron.node.unapplied_tokens import AccessTokens

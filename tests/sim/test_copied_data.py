@@ -9,7 +9,8 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.commands import PutJob, RunJob
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.runs import RunJob
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import ManualTrigger
 from tests.sim.nodes.checker import check_attempts

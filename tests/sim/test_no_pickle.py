@@ -11,7 +11,10 @@ import pytest
 
 from peercron.consensus.replica import Replica
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import OpenSession, Proposal, PutKey, RunJob
+from peercron.core.commands import Proposal
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.runs import RunJob
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.members import MemberInfo
 from peercron.node.state_machine import StateMachine
 from peercron.wire.codec import pack_proposal

@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 import pytest
 
 from peercron import Job, every
-from peercron.core.commands import RunJob
+from peercron.core.commands.runs import RunJob
 from peercron.errors import ConfigError, JobNotFound, LeaseLost, Refused
 from peercron.testing import LocalCluster, Stuck
 from peercron.testing.cluster import START

@@ -5,61 +5,32 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any, Final
 
-from peercron.core.commands import (
-    AbandonRestore,
+from peercron.core.commands import Command
+from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
+from peercron.core.commands.external_triggers import CallHook, EmitEvent
+from peercron.core.commands.health_results import ReportHealth
+from peercron.core.commands.jobs import ApplyJobs, FailBack, Fire, PutJob
+from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
+from peercron.core.commands.locks import AcquireLock, ForsakeLock, GrantLock, ReleaseLock
+from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession, Uninvite
+from peercron.core.commands.message_queues import (
     AckItems,
-    AcquireLock,
-    AdoptSnapshot,
-    ApplyJobs,
-    ArrangeSlices,
-    AttemptFinished,
-    AttemptStarted,
-    Backfill,
-    BeginRestore,
-    CallHook,
-    CancelRun,
-    CloseClient,
-    Command,
-    Contend,
-    CreateToken,
-    DeleteCalendar,
-    DeleteKey,
-    DeletePool,
     DeleteQueue,
-    DrainMember,
-    EmitEvent,
-    EndRuns,
-    ExpireLease,
-    ExpireSession,
     ExtendDelivery,
-    FailBack,
-    Fire,
-    ForsakeLock,
-    GrantLock,
-    IncrKey,
-    Invite,
     NackItems,
-    OpenClient,
-    OpenSession,
-    PlaceRun,
     PurgeQueue,
     PutItem,
-    PutJob,
-    PutKey,
     PutQueue,
     ReceiveItems,
-    RecordSlices,
-    ReleaseLock,
     ReplayItems,
-    ReportHealth,
-    RevokeToken,
-    RunJob,
-    SetCalendar,
-    SetPool,
-    StageSnapshot,
     TakeItem,
-    Uninvite,
 )
+from peercron.core.commands.pools import DeletePool, SetPool
+from peercron.core.commands.runs import AttemptFinished, AttemptStarted, Backfill, CancelRun, Contend, PlaceRun, RunJob
+from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
+from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
+from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
+from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.limits import (
     AFTER_MAX,
     ARGUMENT_BYTES_MAX,

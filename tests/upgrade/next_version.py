@@ -58,12 +58,12 @@ class ClusterState(state.ClusterState):
 state.ClusterState = ClusterState  # type: ignore[misc]
 
 from peercron.core import (  # noqa: E402
-    commands,
     feature_level,
 )
 from peercron.core.apply.declaration import applies  # noqa: E402
 from peercron.core.command_result import Done, Verdict  # noqa: E402
 from peercron.core.commands.declaration import Command, command  # noqa: E402
+from peercron.core.commands.jobs import PutJob  # noqa: E402
 from peercron.core.model.tokens import Scope  # noqa: E402
 
 THIS = feature_level.LEVEL
@@ -111,7 +111,7 @@ async def prefer(request: web.Request, _: NoQuery) -> web.Response:
     """Set the `priority` of a job: the field that only the next version knows."""
     node = node_of(request)
     found = node.state.jobs[node.state.job_uids[f"default/{request.match_info['name']}"]].definition
-    await node.propose(commands.PutJob(dataclasses.replace(found, priority=7)), 5.0)
+    await node.propose(PutJob(dataclasses.replace(found, priority=7)), 5.0)
     return json_response({})
 
 

@@ -14,7 +14,9 @@ from peercron.core import commands, feature_level
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
-from peercron.core.commands import OpenSession, Proposal, PutKey
+from peercron.core.commands import Proposal
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.members import MemberInfo
 from peercron.core.stored_format import TAGS
 from peercron.errors import TooOld

@@ -15,17 +15,13 @@ from typing import Any
 import pytest
 
 from peercron.core.command_result import Refused
-from peercron.core.commands import (
-    AcquireLock,
-    Command,
-    EmitEvent,
-    OpenSession,
-    PauseJob,
-    Proposal,
-    PutItem,
-    PutJob,
-    PutKey,
-)
+from peercron.core.commands import Command, Proposal
+from peercron.core.commands.external_triggers import EmitEvent
+from peercron.core.commands.jobs import PauseJob, PutJob
+from peercron.core.commands.locks import AcquireLock
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.message_queues import PutItem
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.jobs import Definition
 from peercron.core.model.locks import Claim

@@ -18,7 +18,8 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused, Verdict
-from peercron.core.commands import Command, OpenSession, Proposal
+from peercron.core.commands import Command, Proposal
+from peercron.core.commands.members import OpenSession
 from peercron.core.feature_level import info_in_level, level_of
 from peercron.wire.codec import pack_proposal, unpack_proposal
 from tests.core.builders import NOW, info

@@ -11,6 +11,65 @@ from typing import Any
 from hypothesis import strategies as st
 
 from peercron.core import commands
+from peercron.core.commands.alerts import (
+    BeginMessage,
+    DeleteChannel,
+    RecordDelivery,
+    RecordPing,
+    ReportProblems,
+    RouteAlerts,
+    SetChannel,
+    SilenceAlerts,
+)
+from peercron.core.commands.audit import RecordChange
+from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
+from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
+from peercron.core.commands.external_triggers import CallHook, EmitEvent, StagePayload
+from peercron.core.commands.health_results import ReportHealth
+from peercron.core.commands.jobs import (
+    AdoptJobs,
+    ApplyJobs,
+    DeleteJob,
+    FailBack,
+    Fire,
+    PauseJob,
+    PutJob,
+    ResumeJob,
+    StageJobs,
+)
+from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
+from peercron.core.commands.locks import AcquireLock, ForsakeLock, GrantLock, ReleaseLock
+from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession, Uninvite
+from peercron.core.commands.message_queues import (
+    AckItems,
+    DeleteQueue,
+    ExtendDelivery,
+    NackItems,
+    PurgeQueue,
+    PutItem,
+    PutQueue,
+    ReceiveItems,
+    ReplayItems,
+    TakeItem,
+)
+from peercron.core.commands.pools import DeletePool, SetPool
+from peercron.core.commands.runs import (
+    AttemptFinished,
+    AttemptReady,
+    AttemptStarted,
+    Backfill,
+    CancelFlow,
+    CancelRun,
+    Checkpoint,
+    Contend,
+    PlaceRun,
+    RetryFlow,
+    RunJob,
+)
+from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
+from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
+from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
+from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.model import health_checks, job_file_uploads, jobs, policies, task_kinds, triggers
 from peercron.core.model.alerts import ChannelKind, ProblemKind, ProblemReport
 from peercron.core.model.health_results import HealthReport
@@ -101,67 +160,63 @@ INFO = MemberInfo(
     "h:7400", "n1", "h:7400", "http://h:8400", "east", (("disk", "ssd"),), Role.WITNESS, "0.1.0", 1, "cafe"
 )
 COMMANDS: tuple[commands.Command, ...] = (
-    commands.OpenSession(INFO, 7),
-    commands.ExpireSession("h:7400", 7),
-    commands.Invite("i:7400", Role.WITNESS, "n9"),
-    commands.Uninvite("i:7400"),
-    commands.DrainMember("h:7400", False),
-    commands.PutJob(DEFINITION, 3, True),
-    commands.PutJob(
-        jobs.Definition("once", triggers.AtTrigger(1_700_000_000_000), task_kinds.CommandTask(shell="date"))
-    ),
-    commands.ApplyJobs(
+    OpenSession(INFO, 7),
+    ExpireSession("h:7400", 7),
+    Invite("i:7400", Role.WITNESS, "n9"),
+    Uninvite("i:7400"),
+    DrainMember("h:7400", False),
+    PutJob(DEFINITION, 3, True),
+    PutJob(jobs.Definition("once", triggers.AtTrigger(1_700_000_000_000), task_kinds.CommandTask(shell="date"))),
+    ApplyJobs(
         (CALL, jobs.Definition("m", triggers.ManualTrigger(), task_kinds.CommandTask(("true",)))),
         "file",
         True,
         (("a/b", False),),
     ),
-    commands.StageJobs("f1", job_file_uploads.JobsPart(2, (CALL,), (("a/b", False),))),
-    commands.AdoptJobs("f1", 3, "file"),
-    commands.DeleteJob("ops/nightly", 9),
-    commands.PauseJob("ops/nightly"),
-    commands.PauseJob("ops/nightly", 3_600_000, "new disks", "token ops"),
-    commands.ResumeJob("ops/nightly"),
-    commands.ResumeJob("ops/nightly", 1_800_000_000_000),
-    commands.RunJob("ops/nightly"),
-    commands.CancelRun("12/1700000000000"),
-    commands.Fire("12", 3, 1_000, (2_000, 3_000), 3_000, 4_000, 1_000, 5, 500),
-    commands.PlaceRun("12/2000"),
-    commands.AttemptStarted("12/2000", 77, 2_001),
-    commands.AttemptFinished("12/2000", 77, AttemptState.TIMED_OUT, 2_500, -9, "killed", "tail", 2_100),
-    commands.PutKey("default", "k", b"\x00v", 0),
-    commands.DeleteKey("default", "k", 8),
-    commands.BeginRestore("ab12", 2, 9, True, 1),
-    commands.StageSnapshot("ab12", 1, b"\x78\x01"),
-    commands.EndRuns("ab12"),
-    commands.AdoptSnapshot("ab12", 2, bytes(range(32)), True),
-    commands.AbandonRestore("other", 1_700_000_000_000),
-    commands.PutJob(
-        jobs.Definition("port", triggers.ManualTrigger(), task_kinds.TcpTask("db", 5432, b"PING", b"PONG"))
-    ),
-    commands.SetCalendar("holidays", ("2026-12-25", "sat")),
-    commands.DeleteCalendar("holidays"),
-    commands.PauseCluster(),
-    commands.RecordChange("remove_member", "n3"),
-    commands.RetryFlow("12/1700000000000", "ops/load"),
-    commands.CancelFlow("12/1700000000000"),
-    commands.SetChannel("ops", ChannelKind.SLACK, "", "/run/secrets/slack"),
-    commands.DeleteChannel("ops"),
-    commands.RouteAlerts(("ops", "oncall")),
-    commands.RecordDelivery("ops", 7, "550 no such user"),
-    commands.BeginMessage("ops", 7),
-    commands.ReportProblems((ProblemReport(ProblemKind.DISK, "n1", True, "", "full"),)),
-    commands.SilenceAlerts("etl-*", 7_200_000, "new disks"),
-    commands.RecordPing("12", "12/1797555600000"),
-    commands.ResumeCluster(),
-    commands.Backfill("ops/nightly", (1_700_000_000_000, 1_700_000_060_000), True),
-    commands.SetPool("db", 3),
-    commands.DeletePool("db"),
-    commands.OpenClient("batch/1", 30_000),
-    commands.CloseClient(77),
-    commands.ExpireLease(78),
-    commands.PutJob(SLICED),
-    commands.RecordSlices(
+    StageJobs("f1", job_file_uploads.JobsPart(2, (CALL,), (("a/b", False),))),
+    AdoptJobs("f1", 3, "file"),
+    DeleteJob("ops/nightly", 9),
+    PauseJob("ops/nightly"),
+    PauseJob("ops/nightly", 3_600_000, "new disks", "token ops"),
+    ResumeJob("ops/nightly"),
+    ResumeJob("ops/nightly", 1_800_000_000_000),
+    RunJob("ops/nightly"),
+    CancelRun("12/1700000000000"),
+    Fire("12", 3, 1_000, (2_000, 3_000), 3_000, 4_000, 1_000, 5, 500),
+    PlaceRun("12/2000"),
+    AttemptStarted("12/2000", 77, 2_001),
+    AttemptFinished("12/2000", 77, AttemptState.TIMED_OUT, 2_500, -9, "killed", "tail", 2_100),
+    PutKey("default", "k", b"\x00v", 0),
+    DeleteKey("default", "k", 8),
+    BeginRestore("ab12", 2, 9, True, 1),
+    StageSnapshot("ab12", 1, b"\x78\x01"),
+    EndRuns("ab12"),
+    AdoptSnapshot("ab12", 2, bytes(range(32)), True),
+    AbandonRestore("other", 1_700_000_000_000),
+    PutJob(jobs.Definition("port", triggers.ManualTrigger(), task_kinds.TcpTask("db", 5432, b"PING", b"PONG"))),
+    SetCalendar("holidays", ("2026-12-25", "sat")),
+    DeleteCalendar("holidays"),
+    PauseCluster(),
+    RecordChange("remove_member", "n3"),
+    RetryFlow("12/1700000000000", "ops/load"),
+    CancelFlow("12/1700000000000"),
+    SetChannel("ops", ChannelKind.SLACK, "", "/run/secrets/slack"),
+    DeleteChannel("ops"),
+    RouteAlerts(("ops", "oncall")),
+    RecordDelivery("ops", 7, "550 no such user"),
+    BeginMessage("ops", 7),
+    ReportProblems((ProblemReport(ProblemKind.DISK, "n1", True, "", "full"),)),
+    SilenceAlerts("etl-*", 7_200_000, "new disks"),
+    RecordPing("12", "12/1797555600000"),
+    ResumeCluster(),
+    Backfill("ops/nightly", (1_700_000_000_000, 1_700_000_060_000), True),
+    SetPool("db", 3),
+    DeletePool("db"),
+    OpenClient("batch/1", 30_000),
+    CloseClient(77),
+    ExpireLease(78),
+    PutJob(SLICED),
+    RecordSlices(
         "n1",
         "12",
         (
@@ -170,52 +225,47 @@ COMMANDS: tuple[commands.Command, ...] = (
         ),
         3_000,
     ),
-    commands.ArrangeSlices(7),
-    commands.PutKey("default", "k", b"v", ttl_ms=30_000),
-    commands.IncrKey("default", "n", -3, 30_000),
-    commands.ReportHealth("h:7400", 7, (HealthReport("12", "port", "i:7400", False, "refused"),)),
-    commands.PutJob(
-        jobs.Definition("checked", triggers.ManualTrigger(), task_kinds.CommandTask(("true",)), checks=CHECKS)
-    ),
-    *[
-        commands.PutJob(jobs.Definition("occasion", trigger, task_kinds.CommandTask(("true",))))
-        for trigger in EVENT_TRIGGERS
-    ],
-    commands.CallHook("ops/nightly", (("day", "mon"),)),
-    commands.EmitEvent("ops", "deployed", (("tag", "v1"),)),
-    commands.PutQueue("default", "mail", 30_000, 5, "lost", 9),
-    commands.DeleteQueue("default", "mail"),
-    commands.PutItem("default", "mail", b'{"to":1}', False, "k1", -3, "g", 1_000),
-    commands.ReceiveItems("default", "mail", 10, 5_000, "n1/88/Thread-2", 77),
-    commands.AckItems(90, (81, 82)),
-    commands.NackItems(90, (83,), 2_000, "no route", True),
-    commands.ExtendDelivery(90, 60_000),
-    commands.PurgeQueue("default", "mail"),
-    commands.ReplayItems("default", "mail", 100),
-    commands.FailBack("ops/nightly"),
-    commands.AttemptReady("12/2000#1", 77),
-    commands.Contend("12/2000", "h:7400", 7),
-    commands.AcquireLock(
+    ArrangeSlices(7),
+    PutKey("default", "k", b"v", ttl_ms=30_000),
+    IncrKey("default", "n", -3, 30_000),
+    ReportHealth("h:7400", 7, (HealthReport("12", "port", "i:7400", False, "refused"),)),
+    PutJob(jobs.Definition("checked", triggers.ManualTrigger(), task_kinds.CommandTask(("true",)), checks=CHECKS)),
+    *[PutJob(jobs.Definition("occasion", trigger, task_kinds.CommandTask(("true",)))) for trigger in EVENT_TRIGGERS],
+    CallHook("ops/nightly", (("day", "mon"),)),
+    EmitEvent("ops", "deployed", (("tag", "v1"),)),
+    PutQueue("default", "mail", 30_000, 5, "lost", 9),
+    DeleteQueue("default", "mail"),
+    PutItem("default", "mail", b'{"to":1}', False, "k1", -3, "g", 1_000),
+    ReceiveItems("default", "mail", 10, 5_000, "n1/88/Thread-2", 77),
+    AckItems(90, (81, 82)),
+    NackItems(90, (83,), 2_000, "no route", True),
+    ExtendDelivery(90, 60_000),
+    PurgeQueue("default", "mail"),
+    ReplayItems("default", "mail", 100),
+    FailBack("ops/nightly"),
+    AttemptReady("12/2000#1", 77),
+    Contend("12/2000", "h:7400", 7),
+    AcquireLock(
         *("reports", "db", Claim("n1/12/Thread-2", 30_000, "r1", True, 500, 77, "12/2000", 76), True),
         *(LockKind.RW, 1, "h:7400", 7),
     ),
-    commands.GrantLock("reports", "db"),
-    commands.ReleaseLock("reports", "db", 79),
-    commands.ForsakeLock("reports", "db", 80, 81, True),
-    commands.Checkpoint("12/2000", 77, b'{"done":5}'),
-    commands.PutJob(
+    GrantLock("reports", "db"),
+    ReleaseLock("reports", "db", 79),
+    ForsakeLock("reports", "db", 80, 81, True),
+    Checkpoint("12/2000", 77, b'{"done":5}'),
+    PutJob(
         jobs.Definition(
             "reindex", triggers.ManualTrigger(), task_kinds.ClassTask("acme.jobs:Reindex", (), "/srv", 1 << 28)
         ),
     ),
-    commands.TakeItem("12"),
-    commands.PutJob(
+    TakeItem("12"),
+    PutJob(
         jobs.Definition("mailer", triggers.ManualTrigger(), task_kinds.CommandTask(("true",)), queue="default/mail")
     ),
-    commands.CreateToken("ci", bytes(range(32)), (Scope.RUN, Scope.JOBS), 86_400_000),
-    commands.RevokeToken("ci", True),
-    commands.StagePayload(91, 1, b'{"ref"'),
-    commands.CallHook(
+    CreateToken("ci", bytes(range(32)), (Scope.RUN, Scope.JOBS), 86_400_000),
+    RevokeToken("ci", True),
+    StagePayload(91, 1, b'{"ref"'),
+    CallHook(
         "ops/deploy", (("ref", "main"),), Payload((b":1}",), "application/json", "push", "72d3162e", ("commits",)), 91
     ),
 )

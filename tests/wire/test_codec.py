@@ -13,8 +13,10 @@ from hypothesis import strategies as st
 
 from peercron.core import commands
 from peercron.core.command_result import Verdict
+from peercron.core.commands.jobs import PauseJob, PutJob
+from peercron.core.commands.runs import AttemptFinished, RunJob
 from peercron.core.feature_level import late_fields
-from peercron.core.model.idempotency import Answered
+from peercron.core.model.idempotency import Answered, Once
 from peercron.core.model.jobs import Cursor, Job
 from peercron.core.model.members import Configuration, Invitation, Member
 from peercron.core.model.policies import Overlap
@@ -71,9 +73,9 @@ def test_any_row_survives_a_round_trip(annotation: Any, data: st.DataObject) -> 
 
 
 def test_a_proposal_carries_its_idempotency_key() -> None:
-    sent = dataclasses.replace(proposal(commands.RunJob("x")), once=commands.Once("abc", b"\x01\x02"))
+    sent = dataclasses.replace(proposal(RunJob("x")), once=Once("abc", b"\x01\x02"))
     assert unpack_proposal(pack_proposal(sent)) == sent
-    assert plain(sent)[:-1] == plain(proposal(commands.RunJob("x")))
+    assert plain(sent)[:-1] == plain(proposal(RunJob("x")))
 
 
 def test_every_command_has_a_golden_example() -> None:
@@ -115,10 +117,10 @@ def test_missing_fields_take_their_defaults(command: commands.Command) -> None:
 
 
 def test_an_older_definition_takes_defaults_too() -> None:
-    changed = plain(proposal(commands.PutJob(DEFINITION)))
+    changed = plain(proposal(PutJob(DEFINITION)))
     changed[-1][1][0] = changed[-1][1][0][:3]
     command = unpack_proposal(msgpack.packb(changed)).command
-    assert isinstance(command, commands.PutJob)
+    assert isinstance(command, PutJob)
     assert command.definition == type(DEFINITION)(DEFINITION.name, DEFINITION.trigger, DEFINITION.task)
 
 
@@ -181,28 +183,28 @@ def test_members_of_both_versions_have_the_same_digest() -> None:
 
 def test_an_unknown_command_is_named() -> None:
     """The error stops an older member. If the member skipped the command, its state would become wrong."""
-    changed = plain(proposal(commands.RunJob("x")))
+    changed = plain(proposal(RunJob("x")))
     changed[-1][0] = "teleport"
     with pytest.raises(UnknownRow, match=r"^the command 'teleport' of h:7400$"):
         unpack_proposal(msgpack.packb(changed))
 
 
 def test_a_known_tag_in_the_wrong_field_is_unknown() -> None:
-    changed = plain(proposal(commands.RunJob("x")))
+    changed = plain(proposal(RunJob("x")))
     changed[-1][0] = "cron"
     with pytest.raises(UnknownRow, match="cron"):
         unpack_proposal(msgpack.packb(changed))
 
 
 def test_a_field_of_a_newer_version_is_unknown() -> None:
-    changed = plain(proposal(commands.PauseJob("x")))
+    changed = plain(proposal(PauseJob("x")))
     changed[-1][1] += [0, "", "", "gently"]
     with pytest.raises(UnknownRow, match="PauseJob"):
         unpack_proposal(msgpack.packb(changed))
 
 
 def test_an_unknown_row_names_the_command_and_its_member() -> None:
-    changed = plain(proposal(commands.AttemptFinished("1/2", 3, AttemptState.LOST, 5)))
+    changed = plain(proposal(AttemptFinished("1/2", 3, AttemptState.LOST, 5)))
     changed[-1][1][2] = "evaporated"
     with pytest.raises(UnknownRow, match=r"^AttemptState 'evaporated' in the command 'finished' of h:7400$"):
         unpack_proposal(msgpack.packb(changed))
@@ -210,13 +212,13 @@ def test_an_unknown_row_names_the_command_and_its_member() -> None:
 
 def test_a_proposal_with_more_fields_comes_from_a_newer_version() -> None:
     with pytest.raises(UnknownRow, match="a Proposal with 8 fields"):
-        unpack_proposal(msgpack.packb([*plain(proposal(commands.RunJob("x"))), None, "ops", "traced"]))
+        unpack_proposal(msgpack.packb([*plain(proposal(RunJob("x"))), None, "ops", "traced"]))
 
 
 def test_an_invalid_enum_value_cannot_be_packed() -> None:
     """If an invalid value got into the log, all members would stop at it, and no newer release could read it either."""
     with pytest.raises(KeyError):
-        pack_proposal(proposal(commands.AttemptFinished("1/2", 3, "evaporated", 5)))  # type: ignore[arg-type]
+        pack_proposal(proposal(AttemptFinished("1/2", 3, "evaporated", 5)))  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize(
@@ -245,7 +247,7 @@ def test_a_malformed_proposal_is_refused(changed: object) -> None:
 
 
 def test_an_enum_value_of_a_newer_version_is_unknown() -> None:
-    changed = plain(proposal(commands.AttemptFinished("1/2", 3, AttemptState.LOST, 5)))
+    changed = plain(proposal(AttemptFinished("1/2", 3, AttemptState.LOST, 5)))
     changed[-1][1][2] = "evaporated"
     with pytest.raises(UnknownRow, match="evaporated"):
         unpack_proposal(msgpack.packb(changed))

@@ -15,7 +15,9 @@ from peercron.consensus.snapshot_store import SnapshotDamaged, SnapshotStore
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
-from peercron.core.commands import AttemptFinished, Fire, OpenSession, PutJob, RunJob
+from peercron.core.commands.jobs import Fire, PutJob
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.runs import AttemptFinished, RunJob
 from peercron.core.feature_level import level_of
 from peercron.core.model.members import Role
 from peercron.core.model.policies import Overlap

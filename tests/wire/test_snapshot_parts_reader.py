@@ -14,7 +14,9 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
-from peercron.core.commands import AbandonRestore, BeginRestore, Command, PutKey, StageSnapshot
+from peercron.core.commands import Command
+from peercron.core.commands.shared_state import PutKey
+from peercron.core.commands.snapshot_restore import AbandonRestore, BeginRestore, StageSnapshot
 from peercron.core.feature_level import LEVEL
 from peercron.errors import SnapshotDamaged, SnapshotTooNew
 from peercron.wire import snapshot_parts_reader

@@ -10,8 +10,7 @@ from peercron.core.apply.runs import advance, end, take_turn, use_room
 from peercron.core.apply.shards import with_attempts_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import AttemptFinished, AttemptReady, AttemptStarted, Checkpoint
-from peercron.core.commands.runs import NEVER_STARTED
+from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptReady, AttemptStarted, Checkpoint
 from peercron.core.limits import (
     ATTEMPTS_MAX,
     CHECKPOINT_BYTES_MAX,

@@ -10,14 +10,10 @@ from typing import Final
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
-from peercron.core.commands import (
-    COMMANDS,
-    ApplyJobs,
-    Command,
-    PutJob,
-    RecordChange,
-    RouteAlerts,
-)
+from peercron.core.commands import COMMANDS, Command
+from peercron.core.commands.alerts import RouteAlerts
+from peercron.core.commands.audit import RecordChange
+from peercron.core.commands.jobs import ApplyJobs, PutJob
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.reasons import shortened
 from peercron.units import counted

@@ -10,7 +10,7 @@ from peercron.core.apply.jobs import find
 from peercron.core.apply.runs import enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import Backfill
+from peercron.core.commands.runs import Backfill
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, QUEUED_SLOTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Overlap

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
-from peercron.core.commands import DeleteCalendar, SetCalendar
+from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
 from peercron.core.limits import CALENDAR_RULES_MAX, CALENDARS_MAX
 from peercron.core.model.jobs import Definition
 from peercron.core.names import is_valid_name

@@ -5,7 +5,7 @@ from __future__ import annotations
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Verdict
-from peercron.core.commands import PauseCluster, ResumeCluster
+from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 
 
 @applies(PauseCluster)

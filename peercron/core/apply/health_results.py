@@ -9,7 +9,7 @@ from peercron.core.apply.placement_history import note_unfit
 from peercron.core.apply.triggers.probes import note_probe
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
-from peercron.core.commands import ReportHealth
+from peercron.core.commands.health_results import ReportHealth
 from peercron.core.limits import HEALTH_DETAIL_LENGTH_MAX, HEALTH_REPORTS_MAX
 from peercron.core.model.health_checks import TRIGGER_CHECK
 from peercron.core.model.health_results import HealthReport, Opinion

@@ -8,7 +8,7 @@ from dataclasses import replace
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import CallHook, StagePayload
+from peercron.core.commands.external_triggers import CallHook, StagePayload
 from peercron.core.limits import (
     EVENT_TEXT_LENGTH_MAX,
     LEFT_OUT_NAMED_MAX,

@@ -11,7 +11,7 @@ from peercron.core.apply.declaration import applies
 from peercron.core.apply.jobs import apply_checked_jobs, refusal_of_file
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
-from peercron.core.commands import AdoptJobs, ApplyJobs, StageJobs
+from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, StageJobs
 from peercron.core.limits import JOBS_PER_FILE_MAX, NAME_LENGTH_MAX, STAGED_FILE_IDLE_MS, STAGED_FILES_MAX
 from peercron.core.model.job_file_uploads import StagedFile
 from peercron.core.validation.jobs import flaw

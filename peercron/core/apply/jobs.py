@@ -20,7 +20,8 @@ from peercron.core.apply.queue_item_runs import move_waiting_runs
 from peercron.core.apply.runs import admit, cancel, live_runs_and_shards, overlap_obstacle, update_waiting_runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import ApplyJobs, DeleteJob, PauseJob, PutJob, ResumeJob, RunJob
+from peercron.core.commands.jobs import ApplyJobs, DeleteJob, PauseJob, PutJob, ResumeJob
+from peercron.core.commands.runs import RunJob
 from peercron.core.limits import JOBS_MAX, JOBS_PER_APPLY_MAX, JOBS_PER_FILE_MAX, PAUSE_MS_MAX, REASON_LENGTH_MAX
 from peercron.core.model import params
 from peercron.core.model.flows import ALONE

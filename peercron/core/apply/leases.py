@@ -11,7 +11,7 @@ from collections.abc import Callable
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import CloseClient, ExpireLease, OpenClient
+from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
 from peercron.core.limits import LEASE_FORM, LEASE_MS_MAX, LEASE_MS_MIN, LEASES_MAX, NAME_LENGTH_MAX
 from peercron.core.model.leases import Lease, LeaseKind
 

@@ -20,7 +20,7 @@ from peercron.core.apply.declaration import applies
 from peercron.core.apply.leases import CLIENT_ENDS, ENDS, begin_lease, drop_lease, refusal_of_ttl
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import AcquireLock, ForsakeLock, GrantLock, ReleaseLock
+from peercron.core.commands.locks import AcquireLock, ForsakeLock, GrantLock, ReleaseLock
 from peercron.core.limits import (
     LEASE_FORM,
     LEASE_MS_MAX,

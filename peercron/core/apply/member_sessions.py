@@ -18,7 +18,7 @@ from peercron.core.apply.placement_history import note_ended, note_opened
 from peercron.core.apply.raft_configuration import forget_if_removed
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import ExpireSession, OpenSession
+from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.feature_level import joined
 from peercron.core.limits import (
     ADDRESS_LENGTH_MAX,

@@ -7,7 +7,7 @@ from peercron.core.apply.node_capacity_queues import renew_room_queues
 from peercron.core.apply.placement_history import note_undrained
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import DrainMember, Invite, Uninvite
+from peercron.core.commands.members import DrainMember, Invite, Uninvite
 from peercron.core.limits import ADDRESS_LENGTH_MAX, MEMBERS_MAX, NAME_LENGTH_MAX
 from peercron.core.model.members import VOTING, Invitation
 from peercron.core.names import is_valid_name

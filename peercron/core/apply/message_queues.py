@@ -21,7 +21,7 @@ from peercron.core.apply.declaration import applies
 from peercron.core.apply.leases import drop_lease
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import DeleteQueue, PurgeQueue, PutItem, PutQueue, ReplayItems
+from peercron.core.commands.message_queues import DeleteQueue, PurgeQueue, PutItem, PutQueue, ReplayItems
 from peercron.core.limits import (
     ATTEMPTS_PER_ITEM,
     ATTEMPTS_PER_ITEM_MAX,

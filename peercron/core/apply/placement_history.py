@@ -10,7 +10,7 @@ from dataclasses import replace
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import FailBack
+from peercron.core.commands.jobs import FailBack
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.placement_history import Incumbent, Wellness

@@ -9,7 +9,7 @@ from peercron.core.apply.pools import is_missing_in_pool_queue
 from peercron.core.apply.runs import advance, end, place, settle, shard_waits_for, start, turn_has_come
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import PlaceRun
+from peercron.core.commands.runs import PlaceRun
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState

@@ -7,7 +7,7 @@ from itertools import islice
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
-from peercron.core.commands import DeletePool, SetPool
+from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.limits import POOL_SIZE_MAX, POOLS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run

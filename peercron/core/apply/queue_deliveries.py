@@ -21,7 +21,7 @@ from peercron.core.apply.message_queues import (
 from peercron.core.apply.modes.queue import note_on_run
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import AckItems, ExtendDelivery, NackItems, ReceiveItems
+from peercron.core.commands.message_queues import AckItems, ExtendDelivery, NackItems, ReceiveItems
 from peercron.core.limits import (
     DELAY_MS_MAX,
     LEASE_FORM,

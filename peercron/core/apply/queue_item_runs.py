@@ -22,7 +22,7 @@ from peercron.core.apply.queue_deliveries import create_delivery, remove_item_of
 from peercron.core.apply.runs import advance, begin, end, take_turn, update_waiting_runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import TakeItem
+from peercron.core.commands.message_queues import TakeItem
 from peercron.core.limits import ATTEMPTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.message_queues import Item

@@ -34,7 +34,7 @@ from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_deliveries import settle_item_of_run
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
-from peercron.core.commands import CancelRun
+from peercron.core.commands.runs import CancelRun
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, POSTED_RUNS_MAX, RECENT_RUNS_KEPT, ROOM_TRIES_MAX
 from peercron.core.model.flows import ALONE, Flow
 from peercron.core.model.jobs import Job

@@ -10,7 +10,7 @@ from peercron.core.apply.shared_state_history import note_change
 from peercron.core.apply.triggers.state_conditions import evaluate_conditions, run_if_now_true
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import DeleteKey, IncrKey, PutKey
+from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.copy_on_write_table import Table
 from peercron.core.limits import KEY_BYTES_MAX, KEYS_MAX, NAME_LENGTH_MAX, NUMBER_MAX, VALUE_BYTES_MAX
 from peercron.core.model.leases import Lease, LeaseKind

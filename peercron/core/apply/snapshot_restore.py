@@ -23,7 +23,7 @@ from peercron.core.apply.raft_configuration import begin_generation, remember_na
 from peercron.core.apply.runs import advance, cancel
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
+from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
 from peercron.core.feature_level import joined, members_behind
 from peercron.core.limits import (
     NAME_LENGTH_MAX,

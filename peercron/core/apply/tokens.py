@@ -7,7 +7,7 @@ from __future__ import annotations
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import CreateToken, RevokeToken
+from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.limits import TOKEN_MS_MAX, TOKENS_MAX
 from peercron.core.model.tokens import DIGEST_BYTES, Scope, Token
 from peercron.core.names import is_valid_name

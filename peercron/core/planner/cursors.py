@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from peercron.core.commands import Fire
+from peercron.core.commands.jobs import Fire
 from peercron.core.limits import GAP_SLOTS_MAX, SLOTS_PER_FIRE_MAX
 from peercron.core.model.jobs import Cursor, Job
 from peercron.core.schedule.slots import latest_slots, next_slot

@@ -6,7 +6,7 @@ from collections import deque
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, Verdict
-from peercron.core.commands import GrantLock
+from peercron.core.commands.locks import GrantLock
 from peercron.core.limits import GRANTS_PER_LOCK_MAX, GRANTS_PER_PLAN_MAX, JOBS_SEEN_PER_PLAN_MAX
 from peercron.core.planner.constants import REST_MS
 from peercron.core.queries.locks import grant_due_ms, grantable

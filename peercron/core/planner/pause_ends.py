@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import ResumeJob
+from peercron.core.commands.jobs import ResumeJob
 from peercron.core.limits import RESUMED_PER_PLAN_MAX
 from peercron.core.timer_queue import TimerQueue
 

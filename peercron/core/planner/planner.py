@@ -12,17 +12,13 @@ from itertools import islice
 from peercron.core import placement
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, Verdict
-from peercron.core.commands import (
-    AbandonRestore,
-    ArrangeSlices,
-    Command,
-    Fire,
-    GrantLock,
-    PlaceRun,
-    RecordSlices,
-    ResumeJob,
-    TakeItem,
-)
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import Fire, ResumeJob
+from peercron.core.commands.locks import GrantLock
+from peercron.core.commands.message_queues import TakeItem
+from peercron.core.commands.runs import PlaceRun
+from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
+from peercron.core.commands.snapshot_restore import AbandonRestore
 from peercron.core.limits import (
     CURSORS_READ_PER_PLAN_MAX,
     FIRES_PER_PLAN_MAX,

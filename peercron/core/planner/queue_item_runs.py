@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, Verdict
-from peercron.core.commands import TakeItem
+from peercron.core.commands.message_queues import TakeItem
 from peercron.core.limits import TAKEN_PER_JOB_MAX, TAKEN_PER_PLAN_MAX
 from peercron.core.placement.modes.queue import free_capacity
 from peercron.core.planner.constants import AT_ONCE, REST_MS

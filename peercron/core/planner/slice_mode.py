@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import ArrangeSlices, RecordSlices
+from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.limits import ABSENCES_PER_PLAN_MAX, GAP_SLOTS_MAX, SLICE_ENTRIES_PER_RECORD_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState

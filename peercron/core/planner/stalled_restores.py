@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
-from peercron.core.commands import AbandonRestore
+from peercron.core.commands.snapshot_restore import AbandonRestore
 from peercron.core.limits import RESTORE_IDLE_MS_MAX
 
 

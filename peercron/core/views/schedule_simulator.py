@@ -15,19 +15,12 @@ from types import MappingProxyType
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
-from peercron.core.commands import (
-    ApplyJobs,
-    AttemptFinished,
-    AttemptReady,
-    AttemptStarted,
-    Command,
-    Contend,
-    ExpireSession,
-    Fire,
-    OpenSession,
-    ReportHealth,
-    SetCalendar,
-)
+from peercron.core.commands import Command
+from peercron.core.commands.calendars import SetCalendar
+from peercron.core.commands.health_results import ReportHealth
+from peercron.core.commands.jobs import ApplyJobs, Fire
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import AttemptFinished, AttemptReady, AttemptStarted, Contend
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.jobs import Definition

@@ -16,7 +16,7 @@ from peercron.api import alerts as api
 from peercron.api.endpoint import NoQuery
 from peercron.api.field_types import millis
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DeleteChannel, RouteAlerts, SetChannel, SilenceAlerts
+from peercron.core.commands.alerts import DeleteChannel, RouteAlerts, SetChannel, SilenceAlerts
 from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, Problem, ProblemKind
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import similar_zone, zone_named

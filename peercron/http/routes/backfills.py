@@ -7,7 +7,7 @@ from aiohttp import web
 from peercron.api import jobs as api
 from peercron.core.apply.backfill import slots_to_run
 from peercron.core.apply.ledger import run_id_of_request
-from peercron.core.commands import Backfill
+from peercron.core.commands.runs import Backfill
 from peercron.core.limits import QUEUED_SLOTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.queries.runs import find_run

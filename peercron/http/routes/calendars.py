@@ -10,7 +10,7 @@ from aiohttp import web
 from peercron.api import pools_and_calendars as api
 from peercron.api.endpoint import NoQuery
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DeleteCalendar, SetCalendar
+from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
 from peercron.errors import Refused
 from peercron.http.commit import commit
 from peercron.http.endpoints import serves

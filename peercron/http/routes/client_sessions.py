@@ -7,7 +7,7 @@ from aiohttp import web
 from peercron.api import client_sessions as api
 from peercron.api.endpoint import NoFields, NoQuery
 from peercron.api.field_types import millis
-from peercron.core.commands import CloseClient, OpenClient
+from peercron.core.commands.leases import CloseClient, OpenClient
 from peercron.core.model.leases import LeaseKind
 from peercron.errors import Refused
 from peercron.http.commit import commit, was_committed_before

@@ -14,7 +14,7 @@ from peercron.api import external_triggers as api
 from peercron.api.endpoint import NoQuery
 from peercron.api.jobs import RunBody
 from peercron.api.runs import StartedRun
-from peercron.core.commands import CallHook, EmitEvent, StagePayload
+from peercron.core.commands.external_triggers import CallHook, EmitEvent, StagePayload
 from peercron.core.feature_level import SINCE
 from peercron.core.limits import PAYLOAD_BYTES_MAX, PAYLOAD_PART_BYTES_MAX
 from peercron.core.model.incoming_payloads import Payload

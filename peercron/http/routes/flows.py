@@ -18,7 +18,7 @@ from peercron.config.fields import nearest
 from peercron.core.apply.flows.retry_and_cancel import steps_of_retry
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused as RefusedCommand
-from peercron.core.commands import CancelFlow, RetryFlow
+from peercron.core.commands.runs import CancelFlow, RetryFlow
 from peercron.core.model.flow_states import FlowState
 from peercron.core.queries.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows
 from peercron.core.reasons import coded, words

@@ -16,7 +16,9 @@ from peercron.api.field_types import millis
 from peercron.api.parameters import instant_ms
 from peercron.api.runs import RunList, StartedRun
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import Command, DeleteJob, FailBack, PauseJob, PutJob, ResumeJob, RunJob
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import DeleteJob, FailBack, PauseJob, PutJob, ResumeJob
+from peercron.core.commands.runs import RunJob
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode

@@ -12,7 +12,7 @@ from peercron.api import jobs_toml as api
 from peercron.api.jobs_toml import TOML
 from peercron.core.apply.jobs import refusal_of_file
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import StageJobs
+from peercron.core.commands.jobs import StageJobs
 from peercron.core.feature_level import SINCE, objection
 from peercron.core.model.jobs import Job
 from peercron.core.reasons import words

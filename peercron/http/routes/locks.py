@@ -13,7 +13,7 @@ from peercron.api import locks as api
 from peercron.api.endpoint import NoQuery
 from peercron.api.field_types import millis
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import AcquireLock, ReleaseLock
+from peercron.core.commands.locks import AcquireLock, ReleaseLock
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.locks import Claim, Grant, LockKind, Waiter
 from peercron.core.queries.member_names_and_sessions import name_of

@@ -10,7 +10,7 @@ from peercron.api import members as api
 from peercron.api.endpoint import NoQuery
 from peercron.config.settings import Settings
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DrainMember, Invite, Uninvite
+from peercron.core.commands.members import DrainMember, Invite, Uninvite
 from peercron.core.model.members import Role
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.views import json_rows

@@ -7,7 +7,7 @@ from aiohttp import web
 from peercron.api import pools_and_calendars as api
 from peercron.api.endpoint import NoQuery
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DeletePool, SetPool
+from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.queries.capacity import pool_use
 from peercron.errors import Refused
 from peercron.http.commit import commit

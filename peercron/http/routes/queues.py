@@ -14,7 +14,7 @@ from peercron.api import queues as api
 from peercron.api.endpoint import NoQuery
 from peercron.api.field_types import millis
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import (
+from peercron.core.commands.message_queues import (
     AckItems,
     DeleteQueue,
     ExtendDelivery,

@@ -16,7 +16,7 @@ from peercron.api import runs as api
 from peercron.api.endpoint import NoFields, NoQuery
 from peercron.api.field_types import as_integer
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import CancelRun, Checkpoint, RunJob
+from peercron.core.commands.runs import CancelRun, Checkpoint, RunJob
 from peercron.core.model.runs import Run
 from peercron.core.queries import runs as run_queries
 from peercron.core.queries.incoming_payloads import payload_of

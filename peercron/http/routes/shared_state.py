@@ -11,7 +11,7 @@ from peercron.api import shared_state as api
 from peercron.api.endpoint import NoQuery
 from peercron.core.apply.shared_state_history import LEVEL
 from peercron.core.command_result import Done
-from peercron.core.commands import DeleteKey, IncrKey, PutKey
+from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.model.shared_state import Key
 from peercron.core.views.name_pagination import page_of_sorted
 from peercron.core.views.sorted_key_names import names_after, sort_keys

@@ -8,7 +8,7 @@ from aiohttp import web
 
 from peercron.api import cluster as api
 from peercron.api.endpoint import NoFields, NoQuery
-from peercron.core.commands import PauseCluster, ResumeCluster
+from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.http.auth import scopes_of
 from peercron.http.commit import commit
 from peercron.http.endpoints import serves, serves_response

@@ -10,7 +10,7 @@ from peercron.api import tokens as api
 from peercron.api.credentials import digest_of, fresh_token, is_token
 from peercron.api.endpoint import NoQuery
 from peercron.api.field_types import millis
-from peercron.core.commands import CreateToken, RevokeToken
+from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.model.tokens import Token
 from peercron.core.views import json_rows as views
 from peercron.errors import ConfigError, Problem, Refused

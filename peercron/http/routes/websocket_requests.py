@@ -21,7 +21,8 @@ from peercron.api.frames import (
     ResponseFrame,
     Responses,
 )
-from peercron.core.commands import PutKey, ReleaseLock
+from peercron.core.commands.locks import ReleaseLock
+from peercron.core.commands.shared_state import PutKey
 from peercron.errors import Busy, NoLeader, PeercronError
 from peercron.http.connection_limits import Connection
 from peercron.http.endpoints import serves_response

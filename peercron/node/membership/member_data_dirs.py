@@ -14,7 +14,7 @@ from collections.abc import Iterable
 
 from peercron.consensus.configurations import decode
 from peercron.consensus.log_entry import BATCH, CONFIGURATION, Entry
-from peercron.core.commands import OpenSession
+from peercron.core.commands.members import OpenSession
 from peercron.core.stored_format import TAGS
 from peercron.errors import TooOld
 from peercron.wire.codec import UnknownRow, unpack_proposal

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import RecordSlices
+from peercron.core.commands.slice_mode import RecordSlices
 from peercron.core.limits import SLICE_ENTRIES_PER_RECORD_MAX
 from peercron.core.reasons import words
 from peercron.errors import ProposalError

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.commands import Command, PlaceRun, PutJob, RunJob
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.runs import PlaceRun, RunJob
 from peercron.core.model.policies import FlowPolicy
 from peercron.core.model.triggers import CronTrigger, ManualTrigger
 from tests.cli.conftest import Shell

@@ -10,7 +10,7 @@ import pytest
 
 from peercron.cli.history import activity_report
 from peercron.core.apply.ledger import record_slot, run_id_of_slot
-from peercron.core.commands import ExpireSession, OpenSession
+from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
 from peercron.core.model.runs import RunState

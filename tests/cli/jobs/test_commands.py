@@ -12,7 +12,7 @@ import pytest
 from peercron.cli.jobs.commands import trigger_text
 from peercron.cli.options import Options
 from peercron.cli.pagination import pages
-from peercron.core.commands import RunJob
+from peercron.core.commands.runs import RunJob
 from peercron.errors import OutcomeUnknown
 from tests.cli.conftest import Shell
 from tests.core.builders import all_runs

@@ -10,7 +10,10 @@ from peercron.core import apply as applying
 from peercron.core.apply import apply, attempt_grants
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import Command, PutItem, PutKey, RunJob
+from peercron.core.commands import Command
+from peercron.core.commands.message_queues import PutItem
+from peercron.core.commands.runs import RunJob
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.flows import End, FlowGraph
 from peercron.core.model.policies import Concurrency
 from peercron.core.model.runs import RunState

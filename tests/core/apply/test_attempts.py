@@ -9,17 +9,16 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import (
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import (
+    NEVER_STARTED,
     AttemptFinished,
     AttemptReady,
     AttemptStarted,
     CancelRun,
     Checkpoint,
-    ExpireSession,
-    OpenSession,
     RunJob,
 )
-from peercron.core.commands.runs import NEVER_STARTED
 from peercron.core.limits import CHECKPOINT_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX, RESULT_BYTES_MAX
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.model.task_kinds import ClassTask

@@ -8,19 +8,13 @@ from peercron.core.apply import apply_proposal
 from peercron.core.apply.audit import change_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
-from peercron.core.commands import (
-    ApplyJobs,
-    Command,
-    DeletePool,
-    Proposal,
-    PutJob,
-    PutKey,
-    RecordChange,
-    RetryFlow,
-    RouteAlerts,
-    SetPool,
-    SilenceAlerts,
-)
+from peercron.core.commands import Command, Proposal
+from peercron.core.commands.alerts import RouteAlerts, SilenceAlerts
+from peercron.core.commands.audit import RecordChange
+from peercron.core.commands.jobs import ApplyJobs, PutJob
+from peercron.core.commands.pools import DeletePool, SetPool
+from peercron.core.commands.runs import RetryFlow
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.limits import EVENTS_KEPT
 from peercron.core.model.event_log import SLACK, Event, EventLog
 from tests.core.builders import NOW, cluster, definition

@@ -7,7 +7,7 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import Backfill, PlaceRun
+from peercron.core.commands.runs import Backfill, PlaceRun
 from peercron.core.limits import QUEUED_SLOTS_MAX
 from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import AttemptState, RunState

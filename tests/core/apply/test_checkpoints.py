@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import CancelRun, Checkpoint, ExpireSession, RunJob
+from peercron.core.commands.members import ExpireSession
+from peercron.core.commands.runs import CancelRun, Checkpoint, RunJob
 from peercron.core.limits import CHECKPOINT_BYTES_MAX
 from peercron.core.model.runs import AttemptState, Run
 from tests.core.builders import attempt_of, cluster, done, finished, only_run, put, refused, run_row, started

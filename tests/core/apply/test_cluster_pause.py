@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from peercron.core.commands import PauseCluster, PauseJob, ResumeCluster, ResumeJob, RunJob
+from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
+from peercron.core.commands.jobs import PauseJob, ResumeJob
+from peercron.core.commands.runs import RunJob
 from peercron.core.model.policies import Mode
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.reasons import words

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from peercron.core.command_result import Refusal
-from peercron.core.commands import DeleteJob, PauseCluster, PauseJob, ResumeCluster, ResumeJob
+from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
+from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
 from peercron.core.limits import LEDGER_KEPT_PER_JOB, QUEUED_SLOTS_MAX, SLOTS_PER_FIRE_MAX
 from peercron.core.model.jobs import Cursor
 from peercron.core.model.policies import Misfire, MisfirePolicy, Overlap

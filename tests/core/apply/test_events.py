@@ -3,28 +3,16 @@
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import (
-    CancelRun,
-    DeleteCalendar,
-    DeleteJob,
-    DeletePool,
-    DrainMember,
-    EmitEvent,
-    ExpireLease,
-    Invite,
-    NackItems,
-    PauseCluster,
-    PauseJob,
-    PutItem,
-    PutQueue,
-    ReceiveItems,
-    RecordSlices,
-    ResumeCluster,
-    ResumeJob,
-    RunJob,
-    SetCalendar,
-    SetPool,
-)
+from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
+from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
+from peercron.core.commands.external_triggers import EmitEvent
+from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.members import DrainMember, Invite
+from peercron.core.commands.message_queues import NackItems, PutItem, PutQueue, ReceiveItems
+from peercron.core.commands.pools import DeletePool, SetPool
+from peercron.core.commands.runs import CancelRun, RunJob
+from peercron.core.commands.slice_mode import RecordSlices
 from peercron.core.limits import SLICE_MS_MIN
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.members import Role

@@ -14,7 +14,9 @@ from peercron.core.apply.health_results import drop_results_about
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import DeleteJob, ExpireSession, OpenSession, PutJob, ReportHealth
+from peercron.core.commands.health_results import ReportHealth
+from peercron.core.commands.jobs import DeleteJob, PutJob
+from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.limits import CHECKED_JOBS_MAX
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.health_checks import Check, CommandProbe, EndpointProbe

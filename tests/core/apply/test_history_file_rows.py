@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from peercron.core.commands import ExpireSession
+from peercron.core.commands.members import ExpireSession
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import AttemptState
 from peercron.wire import snapshot

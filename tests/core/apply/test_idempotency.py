@@ -9,8 +9,10 @@ import pytest
 from peercron.core.apply import apply_proposal, idempotency
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict
-from peercron.core.commands import IncrKey, Once, Proposal, PutKey
+from peercron.core.commands import Proposal
+from peercron.core.commands.shared_state import IncrKey, PutKey
 from peercron.core.limits import NAME_LENGTH_MAX
+from peercron.core.model.idempotency import Once
 from peercron.core.model.shared_state import Key
 from tests.core.builders import NOW, cluster, code
 

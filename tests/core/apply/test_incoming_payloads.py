@@ -9,7 +9,9 @@ import pytest
 from peercron.core.apply import apply, incoming_payloads, ledger
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import CallHook, PauseJob, RunJob, StagePayload
+from peercron.core.commands.external_triggers import CallHook, StagePayload
+from peercron.core.commands.jobs import PauseJob
+from peercron.core.commands.runs import RunJob
 from peercron.core.limits import PAYLOAD_BYTES_MAX, PAYLOAD_PART_BYTES_MAX, PAYLOAD_UPLOAD_MS_MAX, RUNS_KEPT_PER_JOB
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.policies import Overlap

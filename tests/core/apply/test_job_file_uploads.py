@@ -7,7 +7,7 @@ import pytest
 from peercron.core.apply import apply, jobs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused
-from peercron.core.commands import AdoptJobs, ApplyJobs, StageJobs
+from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, StageJobs
 from peercron.core.feature_level import LEVEL
 from peercron.core.limits import STAGED_FILE_IDLE_MS, STAGED_FILES_MAX
 from peercron.core.model.job_file_uploads import JobsPart

@@ -9,21 +9,13 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import (
-    AcquireLock,
-    CancelRun,
-    Contend,
-    DeleteJob,
-    ExpireLease,
-    ExpireSession,
-    OpenSession,
-    PlaceRun,
-    PutJob,
-    PutKey,
-    ReleaseLock,
-    RunJob,
-    SetPool,
-)
+from peercron.core.commands.jobs import DeleteJob, PutJob
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.locks import AcquireLock, ReleaseLock
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import CancelRun, Contend, PlaceRun, RunJob
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.limits import LOCK_DELAY_MS
 from peercron.core.model.locks import Claim, LockKind
 from peercron.core.model.policies import Misfire, MisfirePolicy, Mode, Overlap

@@ -10,7 +10,9 @@ import pytest
 from peercron.core.apply import jobs, ledger
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import ApplyJobs, CancelRun, DeleteJob, PauseJob, PutJob, ResumeJob, RunJob, SetPool
+from peercron.core.commands.jobs import ApplyJobs, DeleteJob, PauseJob, PutJob, ResumeJob
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import CancelRun, RunJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Misfire, Mode, Overlap
 from peercron.core.model.runs import AttemptState, RunState

@@ -8,7 +8,7 @@ import pytest
 
 from peercron.core.apply import apply, jobs_by_topic
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import DeleteJob, PutJob
+from peercron.core.commands.jobs import DeleteJob, PutJob
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.triggers import ConditionTrigger, EventTrigger
 from peercron.core.queries.jobs_by_topic import CHECKED

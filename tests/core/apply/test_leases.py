@@ -8,7 +8,7 @@ from peercron.core.apply import leases
 from peercron.core.apply.leases import begin_lease, drop_lease, refusal_of_ttl
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import CloseClient, ExpireLease, OpenClient
+from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
 from peercron.core.limits import LEASE_MS_MAX, LEASE_MS_MIN, NAME_LENGTH_MAX
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.leases import Lease, LeaseKind

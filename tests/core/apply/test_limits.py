@@ -11,33 +11,21 @@ from peercron.core import limits
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import (
-    AcquireLock,
-    Backfill,
-    BeginRestore,
-    CallHook,
-    Command,
-    CreateToken,
-    IncrKey,
-    Invite,
-    NackItems,
-    OpenClient,
-    OpenSession,
-    PauseJob,
-    PutItem,
-    PutKey,
-    PutQueue,
-    ReceiveItems,
-    RecordChange,
-    ReplayItems,
-    SetCalendar,
-    SetChannel,
-    SetPool,
-    SilenceAlerts,
-    StageJobs,
-    StagePayload,
-    StageSnapshot,
-)
+from peercron.core.commands import Command
+from peercron.core.commands.alerts import SetChannel, SilenceAlerts
+from peercron.core.commands.audit import RecordChange
+from peercron.core.commands.calendars import SetCalendar
+from peercron.core.commands.external_triggers import CallHook, StagePayload
+from peercron.core.commands.jobs import PauseJob, StageJobs
+from peercron.core.commands.leases import OpenClient
+from peercron.core.commands.locks import AcquireLock
+from peercron.core.commands.members import Invite, OpenSession
+from peercron.core.commands.message_queues import NackItems, PutItem, PutQueue, ReceiveItems, ReplayItems
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import Backfill
+from peercron.core.commands.shared_state import IncrKey, PutKey
+from peercron.core.commands.snapshot_restore import BeginRestore, StageSnapshot
+from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.job_file_uploads import JobsPart

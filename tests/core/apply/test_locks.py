@@ -14,18 +14,10 @@ from peercron.core.apply import apply, locks
 from peercron.core.apply.snapshot_restore import adopt
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused
-from peercron.core.commands import (
-    AcquireLock,
-    CloseClient,
-    ExpireLease,
-    ExpireSession,
-    ForsakeLock,
-    GrantLock,
-    OpenClient,
-    OpenSession,
-    ReleaseLock,
-    RunJob,
-)
+from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
+from peercron.core.commands.locks import AcquireLock, ForsakeLock, GrantLock, ReleaseLock
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import RunJob
 from peercron.core.feature_level import LEVEL
 from peercron.core.limits import LEASE_MS_MAX
 from peercron.core.model.leases import Lease, LeaseKind

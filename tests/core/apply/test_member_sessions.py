@@ -9,8 +9,8 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import CancelRun, ExpireSession, OpenSession, PlaceRun
-from peercron.core.commands.runs import NEVER_STARTED
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import NEVER_STARTED, CancelRun, PlaceRun
 from peercron.core.limits import ADDRESS_LENGTH_MAX, ATTEMPTS_MAX, MEMBERS_MAX, NAME_LENGTH_MAX, TAGS_MAX
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.policies import Guarantee, Overlap

@@ -7,7 +7,7 @@ import pytest
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import DrainMember, Invite, OpenSession, Uninvite
+from peercron.core.commands.members import DrainMember, Invite, OpenSession, Uninvite
 from peercron.core.limits import MEMBERS_MAX
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.members import Configuration, Invitation, Role, Seat

@@ -14,14 +14,12 @@ from peercron.core.apply import apply, message_queues
 from peercron.core.apply.message_queues import QUEUE_NAME_MAX
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal
-from peercron.core.commands import (
+from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
+from peercron.core.commands.message_queues import (
     AckItems,
-    CloseClient,
     DeleteQueue,
-    ExpireLease,
     ExtendDelivery,
     NackItems,
-    OpenClient,
     PurgeQueue,
     PutItem,
     PutQueue,

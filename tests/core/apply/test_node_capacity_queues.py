@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import AttemptReady, CancelRun, DrainMember, ExpireSession, OpenSession, PlaceRun, RunJob
+from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
+from peercron.core.commands.runs import AttemptReady, CancelRun, PlaceRun, RunJob
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger

@@ -9,22 +9,10 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal
-from peercron.core.commands import (
-    CancelRun,
-    DeleteJob,
-    DrainMember,
-    ExpireSession,
-    PauseJob,
-    PlaceRun,
-    PurgeQueue,
-    PutItem,
-    PutJob,
-    PutQueue,
-    ReceiveItems,
-    ReplayItems,
-    ResumeJob,
-    TakeItem,
-)
+from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob, ResumeJob
+from peercron.core.commands.members import DrainMember, ExpireSession
+from peercron.core.commands.message_queues import PurgeQueue, PutItem, PutQueue, ReceiveItems, ReplayItems, TakeItem
+from peercron.core.commands.runs import CancelRun, PlaceRun
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Concurrency, Mode, Retry
 from peercron.core.model.runs import AttemptState, Run, RunState

@@ -10,7 +10,8 @@ from peercron.core.apply import apply
 from peercron.core.apply.raft_configuration import NAMES_LEVEL, configure, remember_names
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused
-from peercron.core.commands import ExpireSession, OpenSession, PutKey
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.limits import FORMER_NAMES_KEPT, GENERATION_SHIFT, REMOVED_KEPT
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat

@@ -10,72 +10,55 @@ from peercron.core import limits
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
-from peercron.core.commands import (
-    AbandonRestore,
-    AckItems,
-    AcquireLock,
+from peercron.core.commands import Command
+from peercron.core.commands.alerts import SilenceAlerts
+from peercron.core.commands.audit import RecordChange
+from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
+from peercron.core.commands.external_triggers import CallHook, EmitEvent, StagePayload
+from peercron.core.commands.health_results import ReportHealth
+from peercron.core.commands.jobs import (
     AdoptJobs,
-    AdoptSnapshot,
     ApplyJobs,
-    ArrangeSlices,
+    DeleteJob,
+    FailBack,
+    PauseJob,
+    PutJob,
+    ResumeJob,
+    StageJobs,
+)
+from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
+from peercron.core.commands.locks import AcquireLock, ForsakeLock, GrantLock, ReleaseLock
+from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession, Uninvite
+from peercron.core.commands.message_queues import (
+    AckItems,
+    DeleteQueue,
+    ExtendDelivery,
+    NackItems,
+    PurgeQueue,
+    PutItem,
+    PutQueue,
+    ReceiveItems,
+    ReplayItems,
+    TakeItem,
+)
+from peercron.core.commands.pools import DeletePool, SetPool
+from peercron.core.commands.runs import (
     AttemptFinished,
     AttemptReady,
     AttemptStarted,
     Backfill,
-    BeginRestore,
-    CallHook,
     CancelFlow,
     CancelRun,
     Checkpoint,
-    CloseClient,
-    Command,
     Contend,
-    CreateToken,
-    DeleteCalendar,
-    DeleteJob,
-    DeleteKey,
-    DeletePool,
-    DeleteQueue,
-    DrainMember,
-    EmitEvent,
-    EndRuns,
-    ExpireLease,
-    ExpireSession,
-    ExtendDelivery,
-    FailBack,
-    ForsakeLock,
-    GrantLock,
-    IncrKey,
-    Invite,
-    NackItems,
-    OpenClient,
-    OpenSession,
-    PauseJob,
     PlaceRun,
-    PurgeQueue,
-    PutItem,
-    PutJob,
-    PutKey,
-    PutQueue,
-    ReceiveItems,
-    RecordChange,
-    RecordSlices,
-    ReleaseLock,
-    ReplayItems,
-    ReportHealth,
-    ResumeJob,
     RetryFlow,
-    RevokeToken,
     RunJob,
-    SetCalendar,
-    SetPool,
-    SilenceAlerts,
-    StageJobs,
-    StagePayload,
-    StageSnapshot,
-    TakeItem,
-    Uninvite,
 )
+from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
+from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
+from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
+from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.locks import Claim, LockKind

@@ -16,7 +16,10 @@ from peercron.core import apply
 from peercron.core.apply import apply_proposal
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
-from peercron.core.commands import Command, ExpireSession, OpenSession, Proposal, PutKey, RunJob
+from peercron.core.commands import Command, Proposal
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import RunJob
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.limits import RESULTS_PER_SESSION_MAX
 from tests.core.builders import NOW, cluster, code, done, info, put
 

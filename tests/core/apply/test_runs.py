@@ -8,15 +8,9 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import (
-    AttemptFinished,
-    CancelRun,
-    ExpireSession,
-    OpenSession,
-    PlaceRun,
-    ReportHealth,
-    RunJob,
-)
+from peercron.core.commands.health_results import ReportHealth
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import AttemptFinished, CancelRun, PlaceRun, RunJob
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX, REASON_LENGTH_MAX, RUNS_KEPT_PER_JOB
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.health_results import HealthReport

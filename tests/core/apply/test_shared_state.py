@@ -9,7 +9,8 @@ import pytest
 from peercron.core.apply import shared_state as keys
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import DeleteKey, ExpireLease, IncrKey, PutKey
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.limits import KEY_BYTES_MAX, LEASE_MS_MIN, NUMBER_MAX, VALUE_BYTES_MAX
 from peercron.core.model.shared_state import Key, KeyOrder
 from tests.core.builders import cluster, done, refused

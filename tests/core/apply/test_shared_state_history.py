@@ -7,7 +7,9 @@ import pytest
 from peercron.core.apply import shared_state_history
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DeleteKey, ExpireLease, IncrKey, OpenSession, PutKey
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Configuration
 from peercron.core.model.shared_state import Change

@@ -16,19 +16,13 @@ from peercron.core.apply import apply, snapshot_restore
 from peercron.core.apply.snapshot_restore import GROWING, KEPT, LOST, adopt, taken
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import (
-    AbandonRestore,
-    AdoptSnapshot,
-    BeginRestore,
-    Command,
-    EndRuns,
-    OpenSession,
-    PauseJob,
-    PlaceRun,
-    PutKey,
-    SetPool,
-    StageSnapshot,
-)
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import PauseJob
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import PlaceRun
+from peercron.core.commands.shared_state import PutKey
+from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
 from peercron.core.feature_level import LEVEL
 from peercron.core.limits import (
     GENERATION_MAX,

@@ -11,7 +11,8 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import CreateToken, PutKey, RevokeToken
+from peercron.core.commands.shared_state import PutKey
+from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.limits import TOKEN_MS_MAX
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.tokens import INCLUDED_SCOPES, SCOPE_DESCRIPTIONS, Scope, allowed

@@ -9,31 +9,21 @@ import pytest
 
 from peercron.core.apply import apply
 from peercron.core.command_result import Refused
-from peercron.core.commands import (
-    AcquireLock,
-    CallHook,
-    Checkpoint,
-    CreateToken,
-    EmitEvent,
-    IncrKey,
-    Invite,
-    OpenClient,
-    PauseJob,
-    PutItem,
-    PutKey,
-    PutQueue,
-    ReceiveItems,
-    RecordChange,
-    RouteAlerts,
-    RunJob,
-    SetCalendar,
-    SetChannel,
-    SetPool,
-    SilenceAlerts,
-    StagePayload,
-)
+from peercron.core.commands.alerts import RouteAlerts, SetChannel, SilenceAlerts
+from peercron.core.commands.audit import RecordChange
+from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.declaration import COMMANDS, Bound
+from peercron.core.commands.external_triggers import CallHook, EmitEvent, StagePayload
+from peercron.core.commands.jobs import PauseJob
+from peercron.core.commands.leases import OpenClient
+from peercron.core.commands.locks import AcquireLock
+from peercron.core.commands.members import Invite
+from peercron.core.commands.message_queues import PutItem, PutQueue, ReceiveItems
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import Checkpoint, RunJob
+from peercron.core.commands.shared_state import IncrKey, PutKey
 from peercron.core.commands.size_limits import oversize
+from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.locks import Claim
 from peercron.core.model.tokens import Scope

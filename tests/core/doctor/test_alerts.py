@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.commands import RunJob
+from peercron.core.commands.runs import RunJob
 from peercron.core.doctor.alerts import of_channels, of_missing_channels, of_problems
 from peercron.core.doctor.finding import warning
 from peercron.core.model.alerts import Channel, ChannelKind, Notice, NoticeKind, Problem, ProblemKind

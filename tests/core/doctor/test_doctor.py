@@ -11,23 +11,14 @@ import pytest
 from peercron.core.apply.alerts.problems import ALERTS_LEVEL
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import (
-    AcquireLock,
-    Backfill,
-    DrainMember,
-    ExpireSession,
-    Invite,
-    NackItems,
-    PauseCluster,
-    PauseJob,
-    PutItem,
-    PutQueue,
-    ReceiveItems,
-    RecordSlices,
-    ReportHealth,
-    ResumeJob,
-    RunJob,
-)
+from peercron.core.commands.cluster_pause import PauseCluster
+from peercron.core.commands.health_results import ReportHealth
+from peercron.core.commands.jobs import PauseJob, ResumeJob
+from peercron.core.commands.locks import AcquireLock
+from peercron.core.commands.members import DrainMember, ExpireSession, Invite
+from peercron.core.commands.message_queues import NackItems, PutItem, PutQueue, ReceiveItems
+from peercron.core.commands.runs import Backfill, RunJob
+from peercron.core.commands.slice_mode import RecordSlices
 from peercron.core.doctor import jobs, members, queues_and_locks
 from peercron.core.doctor.finding import Finding, Severity
 from peercron.core.doctor.flows import of_flows

@@ -12,17 +12,11 @@ from hypothesis import strategies as st
 from peercron.core.apply import apply, apply_proposal
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused
-from peercron.core.commands import (
-    DeleteKey,
-    ExpireLease,
-    ExpireSession,
-    IncrKey,
-    OpenSession,
-    PauseJob,
-    Proposal,
-    PutJob,
-    PutKey,
-)
+from peercron.core.commands import Proposal
+from peercron.core.commands.jobs import PauseJob, PutJob
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.expressions.state_conditions import ConditionError, holds, keys, parse
 from peercron.core.limits import CONDITION_DEPTH_MAX, CONDITION_VALUE_BYTES_MAX, LISTENERS_MAX
 from peercron.core.model.policies import Overlap

@@ -9,21 +9,15 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import (
-    DeleteJob,
-    DrainMember,
-    EmitEvent,
-    ExpireLease,
-    ExpireSession,
-    OpenClient,
-    PauseCluster,
-    PauseJob,
-    PutItem,
-    ReportHealth,
-    ResumeJob,
-    RunJob,
-    SetPool,
-)
+from peercron.core.commands.cluster_pause import PauseCluster
+from peercron.core.commands.external_triggers import EmitEvent
+from peercron.core.commands.health_results import ReportHealth
+from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
+from peercron.core.commands.leases import ExpireLease, OpenClient
+from peercron.core.commands.members import DrainMember, ExpireSession
+from peercron.core.commands.message_queues import PutItem
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import RunJob
 from peercron.core.model import event_log as events_module
 from peercron.core.model.event_log import END_OF_COMMAND, KINDS, Event, EventLog
 from peercron.core.model.health_results import HealthReport

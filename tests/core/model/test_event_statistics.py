@@ -13,19 +13,12 @@ from peercron.core.apply import apply
 from peercron.core.apply.ledger import CLUSTER_PAUSED, PAUSED
 from peercron.core.apply.snapshot_restore import adopt
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import (
-    CloseClient,
-    Command,
-    DeleteJob,
-    ExpireLease,
-    ExpireSession,
-    OpenClient,
-    PauseCluster,
-    PauseJob,
-    PlaceRun,
-    ResumeJob,
-    RunJob,
-)
+from peercron.core.commands import Command
+from peercron.core.commands.cluster_pause import PauseCluster
+from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
+from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
+from peercron.core.commands.members import ExpireSession
+from peercron.core.commands.runs import PlaceRun, RunJob
 from peercron.core.limits import COUNTED_JOBS_MAX
 from peercron.core.model import event_statistics
 from peercron.core.model.event_statistics import OTHER, REASON_OTHER, Statistics, label_for

@@ -6,7 +6,9 @@ import pytest
 
 from peercron.core.apply import apply
 from peercron.core.command_result import Refusal
-from peercron.core.commands import OpenSession, PutJob, RunJob
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.runs import RunJob
 from peercron.core.feature_level import objection
 from peercron.core.limits import PARAMS_BYTES_MAX, PARAMS_MAX
 from peercron.core.model.params import flaw, variable

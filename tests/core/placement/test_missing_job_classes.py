@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import CancelRun, DrainMember, ExpireSession, OpenSession, PlaceRun, RunJob
+from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
+from peercron.core.commands.runs import CancelRun, PlaceRun, RunJob
 from peercron.core.limits import ATTEMPTS_MAX, LACKING_KEPT
 from peercron.core.model.members import Configuration, Seat
 from peercron.core.model.policies import Guarantee, Mode

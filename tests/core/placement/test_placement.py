@@ -9,7 +9,7 @@ import pytest
 
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DrainMember, ExpireSession, OpenSession
+from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
 from peercron.core.limits import NODE_UNSTARTED_MAX
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.jobs import Job

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DrainMember
+from peercron.core.commands.members import DrainMember
 from peercron.core.limits import ATTEMPTS_MAX
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.jobs import Definition

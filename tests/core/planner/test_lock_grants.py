@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
-from peercron.core.commands import ExpireLease, GrantLock, ReleaseLock
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.locks import GrantLock, ReleaseLock
 from peercron.core.limits import GRANTS_PER_LOCK_MAX
 from peercron.core.model.locks import Grant, LockKind, has_room
 from peercron.core.planner.constants import REST_MS

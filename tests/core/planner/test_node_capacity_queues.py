@@ -12,21 +12,12 @@ from peercron.core import placement
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import (
-    AcquireLock,
-    AttemptReady,
-    AttemptStarted,
-    CancelRun,
-    Command,
-    DrainMember,
-    ExpireSession,
-    OpenSession,
-    PlaceRun,
-    ReleaseLock,
-    ReportHealth,
-    RunJob,
-    SetPool,
-)
+from peercron.core.commands import Command
+from peercron.core.commands.health_results import ReportHealth
+from peercron.core.commands.locks import AcquireLock, ReleaseLock
+from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import AttemptReady, AttemptStarted, CancelRun, PlaceRun, RunJob
 from peercron.core.doctor.finding import Severity
 from peercron.core.doctor.jobs import WAITS_LONG_MS, of_full_nodes, of_waiting
 from peercron.core.limits import (

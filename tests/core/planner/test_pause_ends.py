@@ -6,7 +6,9 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import Command, DeleteJob, PauseJob, PutJob, ResumeJob, RunJob
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob, ResumeJob
+from peercron.core.commands.runs import RunJob
 from peercron.core.feature_level import LEVEL
 from peercron.core.limits import PAUSE_MS_MAX, REASON_LENGTH_MAX, RESUMED_PER_PLAN_MAX
 from peercron.core.model.triggers import ManualTrigger

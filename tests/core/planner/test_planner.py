@@ -9,25 +9,14 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused
-from peercron.core.commands import (
-    ApplyJobs,
-    CancelRun,
-    Command,
-    DeleteJob,
-    ExpireSession,
-    Fire,
-    GrantLock,
-    OpenSession,
-    PauseJob,
-    PlaceRun,
-    PutItem,
-    PutJob,
-    ReleaseLock,
-    RunJob,
-    SetCalendar,
-    SetPool,
-    TakeItem,
-)
+from peercron.core.commands import Command
+from peercron.core.commands.calendars import SetCalendar
+from peercron.core.commands.jobs import ApplyJobs, DeleteJob, Fire, PauseJob, PutJob
+from peercron.core.commands.locks import GrantLock, ReleaseLock
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.message_queues import PutItem, TakeItem
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import CancelRun, PlaceRun, RunJob
 from peercron.core.limits import GAP_SLOTS_MAX, LEDGER_KEPT_PER_JOB, SLOTS_PER_FIRE_MAX
 from peercron.core.model.policies import Concurrency, Misfire, MisfirePolicy, Overlap, Retry
 from peercron.core.model.runs import AttemptState, RunState

@@ -10,7 +10,8 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, Verdict
-from peercron.core.commands import DeleteJob, PauseJob, PutItem, ResumeJob, TakeItem
+from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
+from peercron.core.commands.message_queues import PutItem, TakeItem
 from peercron.core.limits import TAKEN_PER_JOB_MAX, TAKEN_PER_PLAN_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Concurrency

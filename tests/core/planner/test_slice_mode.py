@@ -9,16 +9,10 @@ import pytest
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import (
-    ArrangeSlices,
-    Command,
-    DeleteJob,
-    PauseCluster,
-    PauseJob,
-    RecordSlices,
-    ResumeCluster,
-    ResumeJob,
-)
+from peercron.core.commands import Command
+from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
+from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
+from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.limits import ABSENCES_PER_PLAN_MAX, GAP_SLOTS_MAX, SLICE_ENTRIES_PER_RECORD_MAX
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import SliceEntry

@@ -8,7 +8,7 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
-from peercron.core.commands import AbandonRestore
+from peercron.core.commands.snapshot_restore import AbandonRestore
 from peercron.core.limits import RESTORE_IDLE_MS_MAX
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.planner.planner import Planner

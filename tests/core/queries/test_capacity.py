@@ -12,7 +12,10 @@ from hypothesis import strategies as st
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import CancelRun, DeletePool, ExpireSession, OpenSession, PlaceRun, PutJob, RunJob, SetPool
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.pools import DeletePool, SetPool
+from peercron.core.commands.runs import CancelRun, PlaceRun, RunJob
 from peercron.core.limits import NODE_RUNS_MAX, NODE_UNSTARTED_MAX
 from peercron.core.model.policies import Concurrency, Mode, Overlap
 from peercron.core.model.runs import RunState

@@ -13,7 +13,8 @@ from peercron.core.apply import apply
 from peercron.core.apply.locks import add_waiter
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
-from peercron.core.commands import AcquireLock, ExpireLease, GrantLock, ReleaseLock
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.locks import AcquireLock, GrantLock, ReleaseLock
 from peercron.core.limits import DEADLOCK_NAMED_MAX
 from peercron.core.queries.deadlocks import deadlock
 from peercron.core.reasons import words

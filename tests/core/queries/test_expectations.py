@@ -8,17 +8,10 @@ import pytest
 
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import (
-    Contend,
-    DrainMember,
-    PauseCluster,
-    PauseJob,
-    PlaceRun,
-    PutJob,
-    ResumeCluster,
-    ResumeJob,
-    RunJob,
-)
+from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
+from peercron.core.commands.jobs import PauseJob, PutJob, ResumeJob
+from peercron.core.commands.members import DrainMember
+from peercron.core.commands.runs import Contend, PlaceRun, RunJob
 from peercron.core.limits import JOBS_MAX, LISTENERS_MAX
 from peercron.core.model.alerts import ProblemKind, ProblemReport
 from peercron.core.model.policies import Expect, FlowPolicy, Mode, Overlap, Retry

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DeleteJob, PauseJob, ResumeJob
+from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState, Shard
 from peercron.core.model.triggers import EveryTrigger

@@ -6,7 +6,7 @@ import pytest
 
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import OpenSession
+from peercron.core.commands.members import OpenSession
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.core.model.policies import Mode, OnAbsent
 from peercron.core.queries.job_nodes import job_runners, owner, roster, slice_nodes

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DeleteJob
+from peercron.core.commands.jobs import DeleteJob
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.queries.jobs_of_flow import awaited, first_job, is_step, steps_behind
 from tests.core.builders import cluster, done, put

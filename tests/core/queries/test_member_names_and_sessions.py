@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from peercron.core.apply import apply
 from peercron.core.apply.raft_configuration import configure
-from peercron.core.commands import ExpireSession
+from peercron.core.commands.members import ExpireSession
 from peercron.core.model.members import Configuration
 from peercron.core.queries.member_names_and_sessions import has_open_session, name_of, name_to_store
 from tests.core.builders import cluster, done

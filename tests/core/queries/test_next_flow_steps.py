@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.commands import PutJob
+from peercron.core.commands.jobs import PutJob
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.flows import Flow, Step
 from peercron.core.model.policies import Require

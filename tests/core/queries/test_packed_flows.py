@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import RunJob
+from peercron.core.commands.runs import RunJob
 from peercron.core.model.flows import Flow, Step
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.model.triggers import ManualTrigger

@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 
 from peercron.core.apply import ledger, runs
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DeleteJob, RunJob
+from peercron.core.commands.jobs import DeleteJob
+from peercron.core.commands.runs import RunJob
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState, Shard
 from peercron.core.queries import packed_runs

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import PutItem
+from peercron.core.commands.message_queues import PutItem
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX, NAME_LENGTH_MAX
 from peercron.core.model.message_queues import Delivery
 from peercron.core.model.policies import Concurrency, Guarantee, Mode

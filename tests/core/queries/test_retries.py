@@ -11,8 +11,9 @@ from hypothesis import strategies as st
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import CancelRun, ExpireSession, OpenSession, PlaceRun, PutJob
-from peercron.core.commands.runs import NEVER_STARTED
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import NEVER_STARTED, CancelRun, PlaceRun
 from peercron.core.limits import ATTEMPTS_MAX, RETRIES_MAX
 from peercron.core.model.policies import Backoff, Guarantee, Overlap, Retry, RetryOn
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import CancelRun, ExpireSession, OpenSession
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import CancelRun
 from peercron.core.model.policies import Guarantee, Overlap
 from peercron.core.model.runs import AttemptState
 from peercron.core.reasons import words

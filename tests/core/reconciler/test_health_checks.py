@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from peercron.core.commands import DrainMember
+from peercron.core.commands.members import DrainMember
 from peercron.core.model.health_checks import Check, CommandProbe, EndpointProbe
 from peercron.core.reconciler.health_checks import AssignedCheck, assigned_checks
 from tests.core.builders import cluster, done, put

@@ -9,7 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from peercron.core.apply.raft_configuration import configure
-from peercron.core.commands import DrainMember, OpenSession, PauseCluster, PauseJob, ResumeCluster, ResumeJob
+from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
+from peercron.core.commands.jobs import PauseJob, ResumeJob
+from peercron.core.commands.members import DrainMember, OpenSession
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, SLICE_GUARD_MS, SLICE_ROOM_MS_MIN
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.members import Configuration, Role, Seat

@@ -11,7 +11,8 @@ from hypothesis import strategies as st
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import DeleteCalendar, Fire, PutJob, SetCalendar
+from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
+from peercron.core.commands.jobs import Fire, PutJob
 from peercron.core.limits import CALENDAR_RULES_MAX, CALENDARS_PER_JOB_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Misfire, MisfirePolicy, Mode, Overlap

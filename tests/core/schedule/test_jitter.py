@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from peercron.core.command_result import Refusal
-from peercron.core.commands import PlaceRun, PutJob, RunJob
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.runs import PlaceRun, RunJob
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import ManualTrigger

@@ -11,7 +11,9 @@ from hypothesis import strategies as st
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import ApplyJobs, ArrangeSlices, DeleteJob, PutJob, RecordSlices, RunJob
+from peercron.core.commands.jobs import ApplyJobs, DeleteJob, PutJob
+from peercron.core.commands.runs import RunJob
+from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.limits import (
     CLOCK_BOUND_MS,
     DELETED_JOBS_KEPT,

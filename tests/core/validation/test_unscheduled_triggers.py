@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.commands import PutJob
+from peercron.core.commands.jobs import PutJob
 from peercron.core.model.triggers import EventTrigger, QueueTrigger
 from tests.core.builders import cluster, complaint, definition
 

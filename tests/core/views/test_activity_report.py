@@ -5,7 +5,9 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from peercron.core.commands import DeleteJob, ExpireSession, OpenSession, RunJob
+from peercron.core.commands.jobs import DeleteJob
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import RunJob
 from peercron.core.doctor import jobs
 from peercron.core.doctor.finding import Severity
 from peercron.core.limits import QUEUED_SLOTS_MAX

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from peercron.core.commands import OpenSession, RunJob
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.runs import RunJob
 from peercron.core.limits import NODE_UNSTARTED_MAX
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import Run, RunState

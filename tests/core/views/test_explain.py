@@ -8,16 +8,12 @@ from typing import Any
 import pytest
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import (
-    CancelRun,
-    DrainMember,
-    PauseCluster,
-    PauseJob,
-    PutItem,
-    ReceiveItems,
-    RunJob,
-    SetPool,
-)
+from peercron.core.commands.cluster_pause import PauseCluster
+from peercron.core.commands.jobs import PauseJob
+from peercron.core.commands.members import DrainMember
+from peercron.core.commands.message_queues import PutItem, ReceiveItems
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import CancelRun, RunJob
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.health_checks import TRIGGER_CHECK, Check, FileProbe
 from peercron.core.model.policies import Concurrency, Mode, Overlap, Retry

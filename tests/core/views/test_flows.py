@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import CancelFlow, DeleteJob, PauseJob, RunJob
+from peercron.core.commands.jobs import DeleteJob, PauseJob
+from peercron.core.commands.runs import CancelFlow, RunJob
 from peercron.core.model.policies import FlowPolicy, Mode, Require
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import CronTrigger, ManualTrigger

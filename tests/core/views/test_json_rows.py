@@ -8,7 +8,10 @@ from random import Random
 
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DeleteJob, ExpireSession, PauseCluster, PauseJob, PutJob, ResumeCluster, RunJob
+from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
+from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob
+from peercron.core.commands.members import ExpireSession
+from peercron.core.commands.runs import RunJob
 from peercron.core.feature_level import default_of, late_fields
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.policies import Mode, Overlap, Retry

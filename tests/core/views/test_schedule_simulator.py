@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import AttemptStarted, RunJob, SetPool
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import AttemptStarted, RunJob
 from peercron.core.model.health_checks import Check, CommandProbe, EndpointProbe
 from peercron.core.model.policies import Concurrency, Guarantee, Losers, Mode, OnAbsent, Overlap
 from peercron.core.model.runs import AttemptState

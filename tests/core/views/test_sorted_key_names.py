@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from peercron.core.commands import DeleteKey, PutKey
+from peercron.core.commands.shared_state import DeleteKey, PutKey
 from peercron.core.views import sorted_key_names
 from peercron.core.views.sorted_key_names import names_after, sort_keys
 from tests.core.builders import cluster, done

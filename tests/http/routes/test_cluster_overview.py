@@ -7,7 +7,8 @@ import asyncio
 import pytest
 
 from peercron.api.overview import ROWS_MAX
-from peercron.core.commands import AcquireLock, PutItem
+from peercron.core.commands.locks import AcquireLock
+from peercron.core.commands.message_queues import PutItem
 from peercron.core.model.jobs import Cursor
 from peercron.core.model.locks import Claim
 from peercron.http.routes import cluster_overview

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from peercron.config.settings import OPEN_HTTP, SettingsWarning
-from peercron.core.commands import CreateToken
+from peercron.core.commands.tokens import CreateToken
 from peercron.core.limits import CLOCK_BOUND_MS
 from peercron.core.model.tokens import Scope
 from peercron.core.schedule.zones import TZDATA_VERSION

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from peercron.core.commands import SetPool
+from peercron.core.commands.pools import SetPool
 from peercron.core.model import event_log
 from peercron.core.model.event_log import EventLog
 from peercron.http import streaming

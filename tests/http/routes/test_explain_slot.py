@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from peercron.core.commands import DeleteJob
+from peercron.core.commands.jobs import DeleteJob
 from peercron.core.model.history_rows import Incident
 from peercron.core.reasons import coded
 from peercron.history.weekly_statistics import WEEK_MS

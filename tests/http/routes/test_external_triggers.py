@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from peercron.core.commands import ReportHealth
+from peercron.core.commands.health_results import ReportHealth
 from peercron.core.limits import PAYLOAD_BYTES_MAX
 from peercron.core.model.health_results import HealthReport
 from tests.http.conftest import NOW_MS, Site

@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 import pytest
 
-from peercron.core.commands import PlaceRun
+from peercron.core.commands.runs import PlaceRun
 from tests.http.conftest import Site
 
 

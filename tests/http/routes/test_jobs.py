@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.commands import Fire
+from peercron.core.commands.jobs import Fire
 from peercron.core.feature_level import LEVEL
 from peercron.core.queries.runs import entries_of
 from tests.http.conftest import NOW_MS, Site

@@ -9,7 +9,9 @@ import aiohttp
 import pytest
 
 from peercron.core.apply import apply
-from peercron.core.commands import ExpireLease, ExpireSession, OpenSession, ReleaseLock
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.locks import ReleaseLock
+from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.errors import NoLeader
 from peercron.node import lock_waiters
 from peercron.node.disconnects import CHECK_INTERVAL_S

@@ -8,7 +8,8 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families 
 from prometheus_client.parser import text_string_to_metric_families as prometheus
 
 from peercron.core.command_result import Done
-from peercron.core.commands import OpenClient, PutItem
+from peercron.core.commands.leases import OpenClient
+from peercron.core.commands.message_queues import PutItem
 from peercron.metrics import cluster
 from peercron.telemetry.counters import Gauges
 from tests.http.conftest import NOW_MS, Site, StartSite

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from peercron.core.commands import ExpireSession
+from peercron.core.commands.members import ExpireSession
 from peercron.http.routes import module_reload
 from peercron.node.jobs_from_modules import ModuleResult
 from tests.http.conftest import StartSite

@@ -8,7 +8,8 @@ from typing import Any
 import aiohttp
 import pytest
 
-from peercron.core.commands import ExpireLease, PutItem, ReceiveItems
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.message_queues import PutItem, ReceiveItems
 from peercron.core.limits import VISIBILITY_MS
 from peercron.errors import NoLeader
 from peercron.http.interfaces import QUEUE_WAITERS

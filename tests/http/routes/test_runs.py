@@ -11,7 +11,7 @@ import aiohttp
 import pytest
 
 from peercron.api.credentials import run_credential
-from peercron.core.commands import AttemptFinished
+from peercron.core.commands.runs import AttemptFinished
 from peercron.core.limits import CHECKPOINT_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.errors import Refused

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.commands import ExpireLease
+from peercron.core.commands.leases import ExpireLease
 from tests.http.conftest import Site
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from peercron.core.commands import RecordSlices
+from peercron.core.commands.slice_mode import RecordSlices
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import SliceEntry
 from tests.http.conftest import NOW_MS, Site

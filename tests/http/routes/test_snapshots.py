@@ -14,7 +14,11 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
-from peercron.core.commands import AdoptSnapshot, BeginRestore, Command, EndRuns, Once, PutJob, PutKey, StageSnapshot
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.shared_state import PutKey
+from peercron.core.commands.snapshot_restore import AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
+from peercron.core.model.idempotency import Once
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger

@@ -10,7 +10,7 @@ import pytest
 from peercron.clock import SystemClock
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import OpenSession
+from peercron.core.commands.members import OpenSession
 from peercron.core.limits import ADDRESS_LENGTH_MAX
 from peercron.core.model.members import Invitation, MemberInfo, Role, Seat
 from peercron.errors import NoLeader, Refused

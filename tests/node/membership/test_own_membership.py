@@ -14,7 +14,9 @@ from peercron.consensus.log_entry import BATCH, NO_OP, Entry
 from peercron.core.apply import apply
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import OpenSession, Proposal, PutKey
+from peercron.core.commands import Proposal
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.errors import NoLeader, Refused
 from peercron.node.data_dir import SESSION_STEP, Identity

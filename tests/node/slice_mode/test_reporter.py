@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from peercron.core.command_result import Done, Verdict
-from peercron.core.commands import RecordSlices
+from peercron.core.commands.slice_mode import RecordSlices
 from peercron.core.limits import SLICE_ENTRIES_PER_RECORD_MAX
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import SliceEntry

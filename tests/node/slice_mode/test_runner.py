@@ -16,18 +16,11 @@ from peercron.core.apply import apply
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, Verdict
-from peercron.core.commands import (
-    ArrangeSlices,
-    Command,
-    DeleteJob,
-    DrainMember,
-    ExpireSession,
-    OpenSession,
-    PauseJob,
-    PutJob,
-    PutKey,
-    RecordSlices,
-)
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob
+from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
+from peercron.core.commands.shared_state import PutKey
+from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.limits import GAP_SLOTS_MAX
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.core.model.policies import Mode, Overlap

@@ -7,7 +7,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from peercron.core.command_result import Done
-from peercron.core.commands import Command, PutJob
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import PutJob
 from peercron.core.model.jobs import Definition
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Unreachable
 from peercron.node import NodeApi

@@ -16,7 +16,7 @@ from typing import Any
 from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.locks import Lock, LockOptions
 from peercron.client.session import RecentlyLost
-from peercron.core.commands import AcquireLock, ReleaseLock
+from peercron.core.commands.locks import AcquireLock, ReleaseLock
 from peercron.core.limits import LOCK_DELAY_MS
 from peercron.core.model.locks import Claim, LockKind
 from peercron.errors import PeercronError

@@ -27,7 +27,8 @@ from peercron.core.apply import runs
 from peercron.core.apply.attempt_grants import grant
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
-from peercron.core.commands import AttemptFinished, Proposal
+from peercron.core.commands import Proposal
+from peercron.core.commands.runs import AttemptFinished
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Attempt, Run

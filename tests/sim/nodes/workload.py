@@ -8,7 +8,9 @@ from collections.abc import Awaitable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from peercron.core.commands import CancelRun, DeleteJob, DeleteKey, PauseJob, PutKey, ResumeJob, RunJob
+from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
+from peercron.core.commands.runs import CancelRun, RunJob
+from peercron.core.commands.shared_state import DeleteKey, PutKey
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee, Misfire, MisfirePolicy, OnDisconnect, Overlap
 from peercron.core.model.task_kinds import CommandTask

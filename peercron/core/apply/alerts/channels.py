@@ -8,7 +8,14 @@ from peercron.core.apply.alerts.problems import drop_notice, forget_told
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
-from peercron.core.commands import BeginMessage, DeleteChannel, RecordDelivery, RecordPing, RouteAlerts, SetChannel
+from peercron.core.commands.alerts import (
+    BeginMessage,
+    DeleteChannel,
+    RecordDelivery,
+    RecordPing,
+    RouteAlerts,
+    SetChannel,
+)
 from peercron.core.limits import (
     CHANNEL_TARGET_LENGTH_MAX,
     CHANNELS_MAX,

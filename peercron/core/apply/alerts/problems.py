@@ -8,7 +8,7 @@ from dataclasses import replace
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
-from peercron.core.commands import ReportProblems, SilenceAlerts
+from peercron.core.commands.alerts import ReportProblems, SilenceAlerts
 from peercron.core.limits import INSTANT_MS_MAX, KEY_BYTES_MAX, REASON_LENGTH_MAX, SILENCES_MAX
 from peercron.core.model.alerts import (
     OF_JOBS,

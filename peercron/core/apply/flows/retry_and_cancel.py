@@ -11,7 +11,7 @@ from peercron.core.apply.flows.lifecycle import close_flow, forget_steps, reopen
 from peercron.core.apply.runs import cancel_flow, enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import CancelFlow, RetryFlow
+from peercron.core.commands.runs import CancelFlow, RetryFlow
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.reasons import coded

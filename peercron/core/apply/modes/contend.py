@@ -12,7 +12,7 @@ from peercron.core.apply.declaration import applies
 from peercron.core.apply.runs import advance
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
-from peercron.core.commands import Contend
+from peercron.core.commands.runs import Contend
 from peercron.core.queries.member_names_and_sessions import has_open_session
 
 

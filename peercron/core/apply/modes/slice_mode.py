@@ -13,7 +13,7 @@ from peercron.core.apply.flows.lifecycle import add_run, begin_flow
 from peercron.core.apply.runs import count
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import ArrangeSlices, RecordSlices
+from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.limits import REASON_LENGTH_MAX, SLICE_ENTRIES_PER_RECORD_MAX, SLICE_SHARES_KEPT
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LIVE_RUN_STATES, NO_RUN_STATES, Attempt, AttemptState, Run

@@ -9,7 +9,7 @@ from peercron.core.apply.message_queues import ARRIVALS
 from peercron.core.apply.runs import admit
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands import CallHook, EmitEvent
+from peercron.core.commands.external_triggers import CallHook, EmitEvent
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model import params
 from peercron.core.model.jobs import Job

@@ -10,7 +10,14 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import BeginMessage, DeleteChannel, RecordDelivery, RecordPing, RouteAlerts, SetChannel
+from peercron.core.commands.alerts import (
+    BeginMessage,
+    DeleteChannel,
+    RecordDelivery,
+    RecordPing,
+    RouteAlerts,
+    SetChannel,
+)
 from peercron.core.limits import NOTICE_AGE_MS_MAX
 from peercron.core.model.alerts import Channel, ChannelKind, Notice, NoticeKind, Problem, ProblemKind
 from peercron.core.model.policies import Notify

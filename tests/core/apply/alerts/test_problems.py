@@ -12,22 +12,21 @@ from peercron.core.apply.raft_configuration import configure
 from peercron.core.apply.snapshot_restore import adopt
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import (
+from peercron.core.commands.alerts import (
     BeginMessage,
-    BeginRestore,
     DeleteChannel,
-    DeleteJob,
-    ExpireSession,
-    OpenSession,
     RecordDelivery,
     RecordPing,
     ReportProblems,
-    ResumeCluster,
     RouteAlerts,
-    RunJob,
     SetChannel,
     SilenceAlerts,
 )
+from peercron.core.commands.cluster_pause import ResumeCluster
+from peercron.core.commands.jobs import DeleteJob
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import RunJob
+from peercron.core.commands.snapshot_restore import BeginRestore
 from peercron.core.feature_level import LEVEL
 from peercron.core.limits import INSTANT_MS_MAX, NOTICE_AGE_MS_MAX, REASON_LENGTH_MAX
 from peercron.core.model.alerts import ChannelKind, NoticeKind, Problem, ProblemKind, ProblemReport, Silence

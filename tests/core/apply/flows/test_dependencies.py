@@ -13,17 +13,10 @@ from hypothesis import strategies as st
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import (
-    ApplyJobs,
-    CancelRun,
-    DeleteJob,
-    ExpireSession,
-    OpenSession,
-    PauseCluster,
-    PauseJob,
-    PutJob,
-    RunJob,
-)
+from peercron.core.commands.cluster_pause import PauseCluster
+from peercron.core.commands.jobs import ApplyJobs, DeleteJob, PauseJob, PutJob
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import CancelRun, RunJob
 from peercron.core.limits import AFTER_MAX, FOLLOWERS_MAX
 from peercron.core.model.dependencies import cycle
 from peercron.core.model.policies import Guarantee, Overlap, Require

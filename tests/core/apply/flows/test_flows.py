@@ -11,18 +11,10 @@ from peercron.core.apply import runs
 from peercron.core.apply.flows import lifecycle
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import (
-    Backfill,
-    CancelFlow,
-    DeleteJob,
-    PauseJob,
-    PutItem,
-    RecordSlices,
-    ResumeJob,
-    RetryFlow,
-    RunJob,
-    TakeItem,
-)
+from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
+from peercron.core.commands.message_queues import PutItem, TakeItem
+from peercron.core.commands.runs import Backfill, CancelFlow, RetryFlow, RunJob
+from peercron.core.commands.slice_mode import RecordSlices
 from peercron.core.limits import SLICE_MS_MIN
 from peercron.core.model.flows import Flow, Step
 from peercron.core.model.policies import Concurrency, FlowPolicy, Mode, Overlap, Require

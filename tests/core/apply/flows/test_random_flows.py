@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import ApplyJobs, Backfill, PlaceRun, RetryFlow, RunJob
+from peercron.core.commands.jobs import ApplyJobs
+from peercron.core.commands.runs import Backfill, PlaceRun, RetryFlow, RunJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Overlap, Require
 from peercron.core.model.runs import AttemptState, Run, RunState

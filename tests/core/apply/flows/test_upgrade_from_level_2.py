@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import OpenSession, PauseJob, ResumeCluster, RunJob
+from peercron.core.commands.cluster_pause import ResumeCluster
+from peercron.core.commands.jobs import PauseJob
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.runs import RunJob
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.triggers import ManualTrigger

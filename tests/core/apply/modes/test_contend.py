@@ -8,7 +8,8 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import CancelRun, Checkpoint, Contend, ExpireSession, OpenSession, RunJob
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import CancelRun, Checkpoint, Contend, RunJob
 from peercron.core.model.policies import Guarantee, Losers, Mode
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.placement.shard_actions import holder_of

@@ -13,25 +13,21 @@ from peercron.core.apply import runs as run
 from peercron.core.apply.modes import queue as queue_mode
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal
-from peercron.core.commands import (
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob
+from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.message_queues import (
     AckItems,
-    CancelRun,
-    Command,
-    DeleteJob,
-    ExpireLease,
-    ExpireSession,
     ExtendDelivery,
     NackItems,
-    OpenSession,
-    PauseJob,
     PurgeQueue,
     PutItem,
-    PutJob,
     PutQueue,
     ReceiveItems,
     ReplayItems,
-    RunJob,
 )
+from peercron.core.commands.runs import CancelRun, RunJob
 from peercron.core.limits import ATTEMPTS_MAX, POSTED_RUNS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.message_queues import Item

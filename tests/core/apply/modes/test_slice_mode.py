@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import RecordSlices
+from peercron.core.commands.slice_mode import RecordSlices
 from peercron.core.limits import SLICE_MS_MIN
 from peercron.core.model.event_statistics import Statistics
 from peercron.core.model.policies import Mode

@@ -10,22 +10,12 @@ from peercron.core.apply import apply
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import (
-    CallHook,
-    DeleteJob,
-    EmitEvent,
-    ExpireSession,
-    NackItems,
-    OpenSession,
-    PauseJob,
-    PlaceRun,
-    PutItem,
-    PutJob,
-    PutQueue,
-    ReceiveItems,
-    ReplayItems,
-    ReportHealth,
-)
+from peercron.core.commands.external_triggers import CallHook, EmitEvent
+from peercron.core.commands.health_results import ReportHealth
+from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.message_queues import NackItems, PutItem, PutQueue, ReceiveItems, ReplayItems
+from peercron.core.commands.runs import PlaceRun
 from peercron.core.model.health_checks import TRIGGER_CHECK, Check, CommandProbe, EndpointProbe, FileProbe
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.members import Configuration, Seat

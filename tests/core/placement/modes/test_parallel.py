@@ -8,16 +8,9 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
-from peercron.core.commands import (
-    AttemptReady,
-    CancelRun,
-    DeleteJob,
-    ExpireSession,
-    OpenSession,
-    PlaceRun,
-    PutJob,
-    RunJob,
-)
+from peercron.core.commands.jobs import DeleteJob, PutJob
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import AttemptReady, CancelRun, PlaceRun, RunJob
 from peercron.core.limits import BARRIER_MS_MAX
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.health_results import Opinion

@@ -13,17 +13,11 @@ from hypothesis import strategies as st
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import (
-    Command,
-    DrainMember,
-    ExpireSession,
-    OpenSession,
-    PlaceRun,
-    PutItem,
-    PutJob,
-    RunJob,
-    TakeItem,
-)
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
+from peercron.core.commands.message_queues import PutItem, TakeItem
+from peercron.core.commands.runs import PlaceRun, RunJob
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Concurrency, Mode, Overlap
 from peercron.core.model.runs import AttemptState, Run

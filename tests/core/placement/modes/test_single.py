@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import ExpireSession, OpenSession, RunJob
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import RunJob
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.core.model.policies import Mode, Overlap

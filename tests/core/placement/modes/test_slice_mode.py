@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.commands import ExpireSession
+from peercron.core.commands.members import ExpireSession
 from peercron.core.model.policies import Mode, OnAbsent, Retry, RetryOn
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.placement import choose

@@ -11,7 +11,9 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
-from peercron.core.commands import DeleteJob, DrainMember, ExpireSession, FailBack, OpenSession, PutJob, RunJob
+from peercron.core.commands.jobs import DeleteJob, FailBack, PutJob
+from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
+from peercron.core.commands.runs import RunJob
 from peercron.core.limits import FLAP_FORGOTTEN_MS
 from peercron.core.model.placement_history import Incumbent
 from peercron.core.model.policies import Failback, Mode, Retry, RetryOn

@@ -8,7 +8,9 @@ from random import Random
 import pytest
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands import DeleteJob, ExpireSession, OpenSession, PutJob, RunJob
+from peercron.core.commands.jobs import DeleteJob, PutJob
+from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.runs import RunJob
 from peercron.core.model.policies import Mode, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.reasons import words

@@ -6,17 +6,9 @@ import asyncio
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from peercron.core.commands import (
-    AckItems,
-    AcquireLock,
-    ForsakeLock,
-    NackItems,
-    PutItem,
-    PutKey,
-    PutQueue,
-    ReceiveItems,
-    ReleaseLock,
-)
+from peercron.core.commands.locks import AcquireLock, ForsakeLock, ReleaseLock
+from peercron.core.commands.message_queues import AckItems, NackItems, PutItem, PutQueue, ReceiveItems
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.locks import Claim, LockKind
 from peercron.errors import OutcomeUnknown, Refused
 from peercron.node import NodeApi

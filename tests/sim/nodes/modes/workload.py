@@ -10,7 +10,9 @@ import random
 from dataclasses import dataclass
 from typing import Any
 
-from peercron.core.commands import PauseJob, PutQueue, ResumeJob, SetPool
+from peercron.core.commands.jobs import PauseJob, ResumeJob
+from peercron.core.commands.message_queues import PutQueue
+from peercron.core.commands.pools import SetPool
 from peercron.core.model.idempotency import Once
 from peercron.core.model.jobs import Definition
 from peercron.errors import OutcomeUnknown, Refused
