@@ -40,9 +40,9 @@ def busy_cores(count: int | None = None) -> Iterator[None]:
 
 
 def main(command: list[str]) -> int:
-    if not command:
+    if not command or command[0] in ("-h", "--help"):
         print(__doc__)
-        return 2
+        return 0 if command else 2
     with busy_cores():
         return subprocess.run(command, check=False).returncode
 
