@@ -158,7 +158,10 @@ def test_python_code_compiles(page: str) -> None:
 @pytest.mark.parametrize("page", PAGES)
 def test_every_link_leads_to_a_file_and_a_heading(page: str) -> None:
     folder = (ROOT / page).parent
-    for path, anchor in _LINK.findall(PAGES[page]):
+    prose = PAGES[page]
+    for block in code_blocks(page, "python"):  # `Endpoint[In, Out](...)` looks like a link
+        prose = prose.replace(block.text, "")
+    for path, anchor in _LINK.findall(prose):
         target = (folder / path).resolve() if path else ROOT / page
         assert target.exists(), path
         if anchor:
