@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import sys
+from dataclasses import asdict
 from importlib import import_module
 from pathlib import Path
 
 import click
 
 from peercron.cli.errors import FAILED, OK, USAGE
+from peercron.cli.options import common, options_of
+from peercron.cli.output import print_record
 from peercron.units import counted
 
 
@@ -30,6 +33,7 @@ equal, the highest index decides. Start the other nodes with empty data director
     help="Data directory of the stopped node.",
 )
 @click.option("--confirm", metavar="NAME", help="The cluster's name, to confirm the change.  [default: ask for it]")
+@common()
 def recover(*, force_new_cluster: bool, data_dir: Path, confirm: str | None) -> int:
     """Start a new cluster from one node if the majority is lost.
 
@@ -42,10 +46,13 @@ def recover(*, force_new_cluster: bool, data_dir: Path, confirm: str | None) -> 
     try:
         found = survivor.findings
         recovered = f" (recovered {counted(found.recoveries, 'time')})" if found.recoveries else ""
-        click.echo(f"cluster     {found.cluster}{recovered}")
-        click.echo(f"member      {found.member} at {found.address}")
-        click.echo(f"members     {', '.join(found.members)}")
-        click.echo(f"last entry  {found.index} of term {found.term}")
+        lines = [
+            ("cluster", f"{found.cluster}{recovered}"),
+            ("member", f"{found.member} at {found.address}"),
+            ("members", ", ".join(found.members)),
+            ("last entry", f"{found.index} of term {found.term}"),
+        ]
+        print_record(options_of(), asdict(found), lines, name="member")
         if not force_new_cluster:
             return OK
         if not _is_confirmed(found.cluster, confirm):
