@@ -60,7 +60,8 @@ def arguments_of(given: JsonObject | Query) -> dict[str, Any]:
     ({'params': {'open': '1'}}, {})
     """
     values = zip(_fields_of(type(given)), msgspec.structs.astuple(given), strict=True)
-    fields = {name: value for (name, default), value in values if value != default}
+    # True equals 1 in Python, but the node must see the wrong type to refuse it.
+    fields = {name: value for (name, default), value in values if type(value) is not type(default) or value != default}
     if isinstance(given, JsonObject):
         return {"body": fields}
     params = {name: str(int(value) if isinstance(value, bool) else value) for name, value in fields.items()}

@@ -118,7 +118,7 @@ class Jobs:
 
         In a flow, all downstream steps run again too, unless `alone` is set.
         """
-        return await call(self._connection, runs_api.RETRY, runs_api.RunRetryBody(alone), _run(run_id))
+        return await call(self._connection, runs_api.RETRY, runs_api.RunRetryBody(bool(alone)), _run(run_id))
 
     async def flows(self, name: str, *, limit: int = 100) -> FlowViews:
         """Return the flows in which the job takes part, newest first. They look like those of `GET /v1/flows`."""
@@ -135,7 +135,8 @@ class Jobs:
         `start`: run this step and all its downstream steps instead, whatever their outcome was.
         """
         return cast(
-            "FlowView", await call(self._connection, flows_api.RETRY, flows_api.FlowRetryBody(start), _flow(flow_id))
+            "FlowView",
+            await call(self._connection, flows_api.RETRY, flows_api.FlowRetryBody(start or ""), _flow(flow_id)),
         )
 
     async def cancel_flow(self, flow_id: str) -> FlowView:
