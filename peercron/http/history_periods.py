@@ -5,8 +5,11 @@ from __future__ import annotations
 from aiohttp import web
 
 from peercron.api.parameters import instant_ms
+from peercron.core.limits import INSTANT_MS_MAX
 from peercron.http.interfaces import CLOCK, node_of
-from peercron.units import parse_duration_ms
+from peercron.units import parse_duration_ms, parse_instant_ms
+
+_YEAR_1_MS = parse_instant_ms("0001-01-01T00:00:00Z")
 
 
 def now_ms(request: web.Request) -> int:
@@ -19,4 +22,4 @@ def start_ms(request: web.Request, since: str) -> int:
     try:
         return max(0, now_ms(request) - parse_duration_ms(since))
     except ValueError:
-        return instant_ms(since)
+        return min(max(instant_ms(since), _YEAR_1_MS), INSTANT_MS_MAX)  # the response must be able to show it

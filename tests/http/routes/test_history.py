@@ -3,6 +3,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+import pytest
+
 from peercron.core.views.json_rows import instant
 from peercron.history.history_file import Gap
 from tests.history.rows import MONDAY, row
@@ -91,3 +93,12 @@ async def test_a_run_that_the_cluster_has_forgotten_can_be_read(site: Site) -> N
         found = (await site.get(f"/v1/runs/{run_id}")).json
         assert (found["id"], found["state"], found["job"], found["attempts"]) == (run_id, state, "default/a", [])
     assert (await site.get("/v1/runs/uid-a/m8")).status == 404
+
+
+@pytest.mark.parametrize("path", ["/v1/history", "/v1/report"])
+@pytest.mark.parametrize(
+    ("since", "shown"),
+    [(10**15, "9999-12-31T23:59:59.999Z"), ("0001-01-01T00:00:00%2B01:00", "0001-01-01T00:00:00.000Z")],
+)
+async def test_a_period_begins_within_the_years_that_can_be_shown(site, path, since, shown):
+    assert (await site.get(f"{path}?since={since}")).json["since"] == shown
