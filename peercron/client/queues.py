@@ -179,23 +179,19 @@ class Delivery:
         Raises Refused (stale_token) if the delivery has expired. Other clients may then receive the items.
         """
         if self.token is not None:  # without items there is no token
-            await self.call(api.ACK, api.AckItemsBody(self.token))
+            await _call(self, api.ACK, api.AckItemsBody(self.token))
 
     async def nack(self, *, delay: Duration | None = None, reason: str = "") -> None:
         """Return all items to the queue. An item that has no attempts left becomes a dead letter."""
         if self.token is not None:
-            await self.call(api.NACK, api.NackItemsBody(self.token, delay=_delay(delay), reason=reason))
+            await _call(self, api.NACK, api.NackItemsBody(self.token, delay=_delay(delay), reason=reason))
 
     async def extend(self) -> float:
         """Restart the visibility timeout and return it in seconds.
 
         Raises Refused (stale_token) if the delivery has expired.
         """
-        return float((await self.call(api.EXTEND, api.ExtendItemsBody(self.token or 0)))["expires_in"])
-
-    async def call(self, endpoint: Endpoint[In, Out], body: In, **path: str) -> Out:
-        """Send a request to a route of this delivery's queue. `path` has further parameters of the path."""
-        return await call(self._connection, endpoint, body, name_parameters("queue", self.queue) | path)
+        return float((await _call(self, api.EXTEND, api.ExtendItemsBody(self.token or 0)))["expires_in"])
 
     async def post(self, action: str, body: Mapping[str, object] | None = None) -> dict[str, JsonValue]:
         """Send a request with the token of this delivery."""
@@ -253,12 +249,12 @@ class Item:
         Raises Refused (stale_token) if the item was already acknowledged or returned to the queue, or if its visibility
         timeout has expired. After the timeout, other clients may receive the item.
         """
-        await self._delivery.call(api.ACK_ITEM, api.AckBody(self.token), id=str(self.id))
+        await _call(self._delivery, api.ACK_ITEM, api.AckBody(self.token), id=str(self.id))
 
     async def nack(self, *, delay: Duration | None = None, reason: str = "") -> None:
         """Return the item to the queue. If it has no attempts left, it becomes a dead letter."""
         body = api.NackBody(self.token, delay=_delay(delay), reason=reason)
-        await self._delivery.call(api.NACK_ITEM, body, id=str(self.id))
+        await _call(self._delivery, api.NACK_ITEM, body, id=str(self.id))
 
     async def extend(self) -> float:
         """Restart the visibility timeout of all items of this delivery and return it in seconds."""
@@ -318,3 +314,9 @@ class Item:
 
 def _delay(delay: Duration | None) -> str:
     return "0s" if delay is None else format_duration(delay)
+
+
+async def _call(delivery: Delivery, endpoint: Endpoint[In, Out], body: In, **path: str) -> Out:
+    """Send a request to a route of the delivery's queue. `path` has further parameters of the path."""
+    connection = delivery._connection  # noqa: SLF001 - a method would be public, or private to `Delivery` alone
+    return await call(connection, endpoint, body, name_parameters("queue", delivery.queue) | path)

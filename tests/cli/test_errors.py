@@ -33,7 +33,7 @@ def test_the_next_address_is_tried(shell: Shell) -> None:
 @pytest.fixture
 def no_second_round(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let commands ask each address only once: the pause before the second round is longer than any timeout."""
-    monkeypatch.setattr("peercron.client.blocking_connection.PAUSE_S", 3_600.0)
+    monkeypatch.setattr("peercron.client.retry_loop.PAUSE_S", 3_600.0)
 
 
 def test_without_a_leader_stale_reads_work(shell: Shell, no_second_round: None) -> None:

@@ -31,7 +31,7 @@ BREAKS = (
     ("node/node.py", "import pysyncobj", "only consensus.raft uses pysyncobj"),
     ("http/__init__.py", "import msgpack", "only wire and the journal use msgpack"),
     ("node/node.py", "import aiohttp", "only http, background, client, alerts, execution and probes use aiohttp"),
-    ("node/node.py", "import prometheus_client", "only http uses prometheus_client"),
+    ("node/node.py", "import prometheus_client", "only metrics and http use prometheus_client"),
     ("http/routes/jobs.py", "import peercron.http.openapi.document", OPENAPI),
     ("core/planner/planner.py", "import croniter", "only core.schedule.slots uses croniter"),
 )

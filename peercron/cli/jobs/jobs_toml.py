@@ -16,8 +16,7 @@ from peercron.errors import ConfigError, OutcomeUnknown, Unreachable
 from peercron.units import counted
 
 if TYPE_CHECKING:
-    from peercron.api.endpoint import Endpoint, Out
-    from peercron.api.jobs_toml import Applied, Change, PruneQuery
+    from peercron.api.jobs_toml import Applied, Change, Plan
     from peercron.jobspec.jobs_toml import JobsFile
 
 #: Even a busy node checks and applies jobs at this rate. A request's timeout grows by 1/JOBS_PER_SECOND s for each job.
@@ -49,11 +48,9 @@ def located_problems(file: JobsFile, options: Options) -> Iterator[None]:
 
 def plan_changes(options: Options, document: dict[str, Any], *, prune: bool) -> list[Change]:
     """Return what applying a document would change."""
-    from peercron.api import jobs_toml as api
-
     try:
         # A plan changes nothing. So if a node does not answer, it is safe to retry on the next node (`again`).
-        answer = _send(options, api.PLAN, document, prune=prune, again=True)
+        answer: Plan = _send(options, "plan", document, prune=prune, again=True)
     except OutcomeUnknown as error:
         raise Unreachable(f"{error.message.partition(';')[0]}; a plan changes nothing") from None
     return answer["changes"]
@@ -61,22 +58,18 @@ def plan_changes(options: Options, document: dict[str, Any], *, prune: bool) -> 
 
 def apply_changes(options: Options, document: dict[str, Any], *, prune: bool) -> Applied:
     """Apply a document, and return the response. Its `changes` lists the changes; `changed` counts changed jobs."""
-    from peercron.api import jobs_toml as api
+    answer: Applied = _send(options, "apply", document, prune=prune, again=False)
+    return answer
 
-    return _send(options, api.APPLY, document, prune=prune, again=False)
 
-
-def _send(
-    options: Options, endpoint: Endpoint[PruneQuery, Out], document: dict[str, Any], *, prune: bool, again: bool
-) -> Out:
-    from peercron.api import jobs_toml as api
-
+def _send(options: Options, action: str, document: dict[str, Any], *, prune: bool, again: bool) -> Any:
+    """Send the file without `peercron.api`, whose import would load the schema of jobs and slow every deployment."""
     jobs = document.get("jobs")
     count = len(jobs) if isinstance(jobs, list | dict) else 0
-    with while_waiting(f"{'planning' if endpoint.id == api.PLAN.id else 'applying'} {counted(count, 'job')}"):
-        return options.call(
-            endpoint, api.PruneQuery(prune), body=document, answer_s=count / JOBS_PER_SECOND, again=again
-        )
+    params = {"prune": 1} if prune else {}
+    with while_waiting(f"{'planning' if action == 'plan' else 'applying'} {counted(count, 'job')}"):
+        connection, answer_s = options.connection(), count / JOBS_PER_SECOND
+        return connection.request("POST", f"/v1/{action}", document, params=params, answer_s=answer_s, again=again).json
 
 
 @click.command()
