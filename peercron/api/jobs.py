@@ -96,6 +96,7 @@ JobDefinition = TypedDict(
         "user": str,
         "cwd": str,
         "kill_grace": str,
+        "lost_after": str,
         "on_disconnect": str,
         "retry": dict[str, AnyJson],
         "jitter": str,

@@ -23,9 +23,9 @@ from peercron.core.stored_format import SINCE as SINCE
 from peercron.core.stored_format import level_of_field
 
 #: The highest level that this release supports.
-LEVEL: Final = 3
+LEVEL: Final = 4
 #: The release that introduced each level.
-RELEASES: Final[dict[int, str]] = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0"}
+RELEASES: Final[dict[int, str]] = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0", 4: "0.4.0"}
 
 #: A function that returns the feature level that a value needs.
 LevelOf = Callable[[Any], int]
@@ -80,6 +80,11 @@ def info_in_level(info: MemberInfo, level: int) -> MemberInfo:
     """Return `info` with all fields that were added after this level reset to their defaults."""
     late = [field for field in late_fields(type(info)) if level_of_field(field) > level]
     return replace(info, **{field.name: default_of(field) for field in late}) if late else info
+
+
+def with_late_fields(info: MemberInfo, source: MemberInfo) -> MemberInfo:
+    """Return `info` with the values of `source` in all fields that were added after level 1."""
+    return replace(info, **{field.name: getattr(source, field.name) for field in late_fields(MemberInfo)})
 
 
 @cache

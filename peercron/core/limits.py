@@ -319,6 +319,8 @@ WHERE_LENGTH_MAX = 1_024
 WHERE_DEPTH_MAX = 32
 
 TIMEOUT_MS_MAX = 30 * 24 * 3_600_000
+#: Longest time for which an attempt can outlive its session.
+LOST_AFTER_MS_MAX = TIMEOUT_MS_MAX
 EVERY_MS_MIN = 100
 
 assert RUNS_KEPT_PER_JOB <= LEDGER_KEPT_PER_JOB

@@ -38,6 +38,7 @@ LATER_KEYS: dict[str, Callable[[Any], bool]] = {
     "keep": lambda value: isinstance(value, dict) and not {"history", "output", "output_max"}.isdisjoint(value),
     "mailto": lambda value: isinstance(value, str),
     "mailfrom": lambda value: isinstance(value, str),
+    "lost_after": lambda value: isinstance(value, str | timedelta),
 }
 
 

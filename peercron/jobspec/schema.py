@@ -338,6 +338,14 @@ class JobTable(Table):
     kill_grace: Annotated[str, Key("time between SIGTERM and SIGKILL", duration=True, stored_as="kill_grace_ms")] = (
         "10s"
     )
+    lost_after: Annotated[
+        str | None,
+        Key(
+            "how long a started attempt goes on, and keeps its run, after its node has lost the cluster",
+            duration=True,
+            stored_as="lost_after_ms",
+        ),
+    ] = None
     on_disconnect: Annotated[OnDisconnect, Key("what to do with a live attempt if its node loses the cluster")] = (
         OnDisconnect.KILL
     )

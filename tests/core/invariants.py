@@ -208,8 +208,12 @@ def _live_attempts(state: ClusterState) -> Iterator[str]:
                 continue
             found.setdefault(attempt.member, {})[run.id] = attempt.token
             member = state.members.get(attempt.member)
-            if member is None or not member.open or member.session != attempt.session:
-                yield f"the live attempt of {run.id} belongs to a session that is not open"
+            if member is None or attempt.session > member.session:
+                yield f"the live attempt of {run.id} belongs to an unknown session"
+            elif not attempt.lost_after_ms and (not member.open or member.session != attempt.session):
+                yield f"the live attempt of {run.id} has no lost_after, and belongs to a session that is not open"
+            if attempt.lost_after_ms and attempt.started_ms is None:
+                yield f"the live attempt of {run.id} has a lost_after, but has not started"
     if found != state.live_attempts:
         yield f"`live_attempts` are {state.live_attempts}, not {found}"
 
@@ -453,6 +457,8 @@ def _members(state: ClusterState) -> Iterator[str]:
         yield "two members have the same name"
     if any(member.info.id != member_id for member_id, member in state.members.items()):
         yield "a member has a key that is not its id"
+    if any(member.stopping and not member.open for member in state.members.values()):
+        yield "a session that has ended is stopping"
     addresses = {seat.address for seat in state.seats.values()}
     if any(invited.address != key or key in addresses for key, invited in state.invitations.items()):
         yield "an invitation has the address of a member, or a key that is not its address"

@@ -204,7 +204,7 @@ def test_a_command_needs_the_highest_level_of_its_parts(value: object, level: in
 def test_fields_of_a_newer_level_are_left_out_of_the_description_of_a_member() -> None:
     newer = LaterInfo("a", "a", "a:1", "a:2", level=3, zone="north")
     assert info_in_level(newer, 2) == LaterInfo("a", "a", "a:1", "a:2", level=3)
-    assert info_in_level(newer, 3) is newer
+    assert info_in_level(newer, LEVEL) is newer
 
 
 @pytest.mark.parametrize("command", COMMANDS, ids=lambda command: type(command).__name__)

@@ -18,6 +18,7 @@ from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
 from peercron.core.commands import Command
+from tests.core import builders
 from tests.core.cluster_at_limits import BusyCluster, lower_limits
 from tests.core.random_commands import some_command
 from tests.core.state_digest import digest, plain
@@ -35,6 +36,13 @@ TURNS = 1_500
 LIMITS, BUSY_SEEDS, BUSY_TURNS = "low_limits.txt", 4, 500
 #: Each line of the files covers this many commands.
 BLOCK = 25
+#: The feature level of the members in these files.
+LEVEL = 3
+
+
+@pytest.fixture(autouse=True)
+def members_of_that_level(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(builders, "LEVEL", LEVEL)
 
 
 class Results:

@@ -98,7 +98,7 @@ def any_attempt(state: ClusterState, run_id: str, _token: int) -> tuple[Any, Any
     return row, row.attempts[-1] if row and row.attempts else None
 
 
-def forget_nothing(_state: ClusterState, _member_id: str, _reason: str) -> None:
+def forget_nothing(_state: ClusterState, _member_id: str) -> None:
     return None
 
 
@@ -112,9 +112,10 @@ def two_grants(state: ClusterState, job: Any, row: Any) -> None:
 
 #: Error -> (module, function, replacement that causes the error).
 MUTATIONS: dict[str, tuple[Any, str, Any]] = {
-    "an ended session keeps its attempts and waiters": (member_sessions, "_release_all", forget_nothing),
+    "an ended session keeps its waiters": (member_sessions, "_release_all", forget_nothing),
+    "an ended session keeps its attempts": (member_sessions, "lose_or_disconnect", always(None)),
     "offline nodes get attempts": (eligibility, "exclusion", always("")),
-    "a result with an old token ends the current attempt": (attempts, "_live_attempt", any_attempt),
+    "a result with an old token ends the current attempt": (attempts, "live_attempt", any_attempt),
     "one command grants twice": (runs, "take_turn", two_grants),
     "a run starts before its turn": (runs, "turn_has_come", always(True)),
     "the overlap policy is ignored": (runs, "admission", always(Admission.START)),
@@ -142,7 +143,7 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
 #: Broken rule -> a seed whose random commands violate an invariant. Few seeds do so. The test tries this one first.
 FIRST_SEEDS = {
     "an edit of the job does not update its waiting runs": 81,
-    "an ended session keeps its attempts and waiters": 21,
+    "an ended session keeps its waiters": 21,
     "waiters of an ended session stay in the queue": 21,
     "any item of a group can be delivered": 20,
     "the next run does not start after an end": 18,

@@ -39,7 +39,15 @@ from peercron.core.commands.jobs import (
 )
 from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
 from peercron.core.commands.locks import AcquireLock, ForsakeLock, GrantLock, ReleaseLock
-from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession, Uninvite
+from peercron.core.commands.members import (
+    ConfirmDown,
+    DrainMember,
+    ExpireSession,
+    Invite,
+    OpenSession,
+    StopSession,
+    Uninvite,
+)
 from peercron.core.commands.message_queues import (
     AckItems,
     DeleteQueue,
@@ -62,6 +70,8 @@ from peercron.core.commands.runs import (
     CancelRun,
     Checkpoint,
     Contend,
+    ExpireAttempt,
+    ExtendAttempt,
     PlaceRun,
     RetryFlow,
     RunJob,
@@ -268,4 +278,11 @@ COMMANDS: tuple[commands.Command, ...] = (
     CallHook(
         "ops/deploy", (("ref", "main"),), Payload((b":1}",), "application/json", "push", "72d3162e", ("commits",)), 91
     ),
+    OpenSession(dataclasses.replace(INFO, level=4, place="b007 8:12", machine="5eed"), 8, (("12/2000", 77),)),
+    StopSession("h:7400", 8),
+    ConfirmDown("h:7400"),
+    AttemptStarted("12/2000", 77, 2_001, 300_000),
+    ExtendAttempt("12/2000", 77, 30_000),
+    ExpireAttempt("12/2000", 77, 7),
+    PutJob(dataclasses.replace(CALL, lost_after_ms=0)),
 )

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 #: To find the next run of a new job, `job add` looks at no more than this many upcoming slots.
 SLOTS_SEARCHED = 20
 #: Flags with a duration. As everywhere on the command line, a number without a unit is in seconds.
-_DURATIONS = ("every", "timeout", "slice", "retry_base", "retry_cap", "misfire_window")
+_DURATIONS = ("every", "timeout", "lost_after", "slice", "retry_base", "retry_cap", "misfire_window")
 
 
 @click.command(
@@ -62,6 +62,11 @@ A job has more settings than these options. Write them into a jobs.toml, and use
 @click.option("--http-url", metavar="URL", help="Call this URL, instead of CMD.")
 @click.option("--class", metavar="MODULE:CLASS", help="Run this Python class, a subclass of Job, instead of CMD.")
 @click.option("--timeout", metavar="DURATION", help="End an attempt that takes longer.  [default: no limit]")
+@click.option(
+    "--lost-after",
+    metavar="DURATION",
+    help="Let an attempt go on for this long when its node loses the cluster.  [default: grows with its age]",
+)
 @click.option(
     "--mode",
     metavar="MODE",

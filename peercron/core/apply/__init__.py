@@ -23,6 +23,7 @@ from peercron.core.apply import (  # noqa: F401
     backfill,
     calendars,
     cluster_pause,
+    disconnected_attempts,
     due_slots,
     health_results,
     incoming_payloads,

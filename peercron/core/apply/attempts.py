@@ -14,6 +14,7 @@ from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptR
 from peercron.core.limits import (
     ATTEMPTS_MAX,
     CHECKPOINT_BYTES_MAX,
+    LOST_AFTER_MS_MAX,
     OUTPUT_TAIL_BYTES_MAX,
     REASON_LENGTH_MAX,
     RESULT_BYTES_MAX,
@@ -52,9 +53,9 @@ assert OUTCOMES.keys() | {AttemptState.LOST, AttemptState.REFUSED} | LIVE_ATTEMP
 @applies(AttemptReady)
 def attempt_ready(state: ClusterState, command: AttemptReady) -> Verdict:
     """Record that the attempt's process waits at the barrier of a parallel run."""
-    run, attempt = _live_attempt(state, command.run_id, command.token)
+    run, attempt = live_attempt(state, command.run_id, command.token)
     if run is None or attempt is None:
-        return _stale_attempt(state, command.run_id, command.token)
+        return stale_attempt(state, command.run_id, command.token)
     if attempt.state is AttemptState.ASSIGNED:
         count_as_started(state, run)
         ready = replace(attempt, state=AttemptState.READY)
@@ -68,10 +69,12 @@ def attempt_ready(state: ClusterState, command: AttemptReady) -> Verdict:
 @applies(AttemptStarted)
 def attempt_started(state: ClusterState, command: AttemptStarted) -> Verdict:
     """Record the start of an attempt."""
-    run, attempt = _live_attempt(state, command.run_id, command.token)
+    run, attempt = live_attempt(state, command.run_id, command.token)
     if run is None or attempt is None:
-        return _stale_attempt(state, command.run_id, command.token)
+        return stale_attempt(state, command.run_id, command.token)
     if attempt.state in UNSTARTED:
+        if command.lost_after_ms:
+            attempt = replace(attempt, lost_after_ms=lost_after_in_range(command.lost_after_ms))
         _start(state, run, attempt, command.started_ms)
         use_room(state, attempt.member)
     return Done(state.index, command.token)
@@ -94,10 +97,10 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
     """Record the outcome of an attempt, then end the run or retry it."""
     if command.outcome in LIVE_ATTEMPT_STATES:
         return refuse(state.index, Refusal.INVALID, "not_an_outcome", command.outcome.value)
-    run, attempt = _live_attempt(state, command.run_id, command.token)
+    run, attempt = live_attempt(state, command.run_id, command.token)
     if run is None or attempt is None:
         _note_late_result(state, command)
-        return _stale_attempt(state, command.run_id, command.token)
+        return stale_attempt(state, command.run_id, command.token)
     released = command.started_ms != NEVER_STARTED and _is_released(state, run, attempt)
     if command.started_ms == NEVER_STARTED:
         attempt = replace(attempt, started_ms=None)
@@ -139,9 +142,9 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
 @applies(Checkpoint)
 def checkpoint(state: ClusterState, command: Checkpoint) -> Verdict:
     """Save the progress of a run for its next attempt. Only the live attempt may do this."""
-    run, attempt = _live_attempt(state, command.run_id, command.token)
+    run, attempt = live_attempt(state, command.run_id, command.token)
     if run is None or attempt is None:
-        return _stale_attempt(state, command.run_id, command.token)
+        return stale_attempt(state, command.run_id, command.token)
     if len(command.data) > CHECKPOINT_BYTES_MAX:
         return refuse(state.index, Refusal.LIMIT, "checkpoint_too_large", len(command.data), CHECKPOINT_BYTES_MAX)
     # In mode contend with losers = skip, one node does the work of the whole slot. Keep the checkpoint in the parent
@@ -162,6 +165,11 @@ def lose_attempt(state: ClusterState, run: Run, reason: str) -> None:
     advance(state, run.job_uid)
 
 
+def lost_after_in_range(lost_after_ms: int) -> int:
+    """Return the nearest allowed value. The node relies on what the state says, not on what it has asked for."""
+    return max(0, min(lost_after_ms, LOST_AFTER_MS_MAX))
+
+
 def clipped(output: str) -> str:
     """Return the tail of a process's output: at most OUTPUT_TAIL_BYTES_MAX bytes of whole UTF-8 characters."""
     if len(output) * 4 <= OUTPUT_TAIL_BYTES_MAX:
@@ -169,14 +177,14 @@ def clipped(output: str) -> str:
     return output.encode("utf-8", "replace")[-OUTPUT_TAIL_BYTES_MAX:].decode("utf-8", "ignore")
 
 
-def _live_attempt(state: ClusterState, run_id: str, token: int) -> tuple[Run | None, Attempt | None]:
+def live_attempt(state: ClusterState, run_id: str, token: int) -> tuple[Run | None, Attempt | None]:
     """Return (run, live attempt). The attempt is None unless the run has a live attempt with this token."""
     run = state.runs.get(run_id)
     attempt = run.live_attempt if run is not None else None
     return run, attempt if attempt is not None and attempt.token == token else None
 
 
-def _stale_attempt(state: ClusterState, run_id: str, token: int) -> Refused:
+def stale_attempt(state: ClusterState, run_id: str, token: int) -> Refused:
     return refuse(state.index, Refusal.STALE_TOKEN, "stale_attempt", token, run_id)
 
 

@@ -1,14 +1,12 @@
-"""Sessions of members. When a session ends, the member's attempts are lost, and their runs are retried if their
-policies allow it.
-"""
+"""Sessions of members. When a session ends, its attempts are lost or disconnected; see `disconnected_attempts`."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
 from peercron.core.apply.alerts.problems import forget_node, note_node
-from peercron.core.apply.attempts import lose_attempt
 from peercron.core.apply.declaration import applies
+from peercron.core.apply.disconnected_attempts import adopt, lose_or_disconnect
 from peercron.core.apply.feature_level import raise_level
 from peercron.core.apply.health_results import drop_passing_results_of_member, drop_results_of_session
 from peercron.core.apply.locks import drop_waiters_of_member
@@ -18,8 +16,8 @@ from peercron.core.apply.placement_history import note_ended, note_opened
 from peercron.core.apply.raft_configuration import forget_if_removed
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands.members import ExpireSession, OpenSession
-from peercron.core.feature_level import joined
+from peercron.core.commands.members import ExpireSession, OpenSession, StopSession
+from peercron.core.feature_level import joined, with_late_fields
 from peercron.core.limits import (
     ADDRESS_LENGTH_MAX,
     MEMBERS_MAX,
@@ -30,6 +28,7 @@ from peercron.core.limits import (
 )
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.names import is_valid_name
+from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.reasons import coded
 
 
@@ -41,8 +40,8 @@ def open_session(state: ClusterState, command: OpenSession) -> Verdict:
     info = _with_incarnation(command.info, known)
     if known is not None and known.session == session and known.open and known.info == info:
         return Done(state.index, session)
-    if known is not None and known.session == session and known.open and _differs_at_most_in_runs_max(info, known.info):
-        return _change_runs_max(state, command, known)
+    if known is not None and known.session == session and known.open and with_late_fields(known.info, info) == info:
+        return _complete_info(state, command, known)
     refused = _refusal(state, command, known)
     if refused is not None:
         return refused
@@ -58,24 +57,23 @@ def open_session(state: ClusterState, command: OpenSession) -> Verdict:
     state.results.pop(info.id, None)
     state.floors[info.id] = 0
     drop_passing_results_of_member(state, info.id)
-    _release_all(state, info.id, coded("session_replaced", known.session if known else 0, info.name))
+    _release_all(state, info.id)
+    if known is not None:
+        adopt(state, opened, command.adopt)
+        lose_or_disconnect(state, known, coded("session_replaced", known.session, info.name), successor=info)
     renew_room_queues(state)
     raise_level(state)
     return Done(state.index, session)
 
 
-def _differs_at_most_in_runs_max(info: MemberInfo, known: MemberInfo) -> bool:
-    return replace(info, runs_max=known.runs_max) == known
+def _complete_info(state: ClusterState, command: OpenSession, known: Member) -> Verdict:
+    """Update the newer fields of `MemberInfo` in a member's open session.
 
-
-def _change_runs_max(state: ClusterState, command: OpenSession, known: Member) -> Verdict:
-    """Update `runs_max` in a member's open session.
-
-    This is needed if the session was opened at an older feature level, which did not store `runs_max`.
+    This is needed if the session was opened at an older feature level, which did not store them.
     """
     if flaw := _flaw(command.info, command.session):
         return Refused(state.index, Refusal.INVALID, flaw)
-    state.members[known.info.id] = replace(known, info=replace(known.info, runs_max=command.info.runs_max))
+    state.members[known.info.id] = replace(known, info=with_late_fields(known.info, command.info))
     state.roster_revision = state.index
     return Done(state.index, command.session)
 
@@ -88,26 +86,40 @@ def expire_session(state: ClusterState, command: ExpireSession) -> Verdict:
         return refuse(state.index, Refusal.NOT_FOUND, "no_member", command.member)
     if member.session != command.session or not member.open:
         return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, member.info.name)
-    state.members[command.member] = replace(member, open=False, expired_ms=state.now_ms)
+    state.members[command.member] = replace(member, open=False, expired_ms=state.now_ms, stopping=False)
     state.record_event("member", "down", member.info.name, session=command.session)
     note_ended(state, member)
     note_node(state, member.info.name, lost=True)
     state.roster_revision = state.index
     drop_results_of_session(state, command.member)
     renew_room_queues(state)
-    _release_all(state, command.member, coded("session_expired", command.session, member.info.name))
+    _release_all(state, command.member)
+    lose_or_disconnect(state, member, coded("session_expired", command.session, member.info.name), successor=None)
     forget_if_removed(state, command.member)
     return Done(state.index, command.session)
 
 
-def _release_all(state: ClusterState, member_id: str, reason: str) -> None:
-    """Release everything that the member held in a session that has ended."""
+@applies(StopSession)
+def stop_session(state: ClusterState, command: StopSession) -> Verdict:
+    """Mark an open session as stopping."""
+    member = state.members.get(command.member)
+    if member is None:
+        return refuse(state.index, Refusal.NOT_FOUND, "no_member", command.member)
+    if member.session != command.session or not member.open:
+        return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, member.info.name)
+    if not member.stopping:
+        state.members[command.member] = replace(member, stopping=True)
+        state.roster_revision = state.index  # so that the planner looks again at the runs that wait for this node
+        renew_room_queues(state)
+    return Done(state.index, command.session)
+
+
+def _release_all(state: ClusterState, member_id: str) -> None:
+    """Release what the member held in a session that has ended, except its attempts."""
     remove_candidate_everywhere(state, member_id)
     # Forget which job classes the member lacked, because they may be installed by the time it comes back.
     state.lacking.pop(member_id, None)
     drop_waiters_of_member(state, member_id)  # before any lock is released, so that none of these waiters gets one
-    for run_id in tuple(state.live_attempts.get(member_id, ())):
-        lose_attempt(state, state.runs[run_id], reason)
 
 
 def _with_incarnation(info: MemberInfo, known: Member | None) -> MemberInfo:
@@ -138,7 +150,8 @@ def _refusal(state: ClusterState, command: OpenSession, known: Member | None) ->
         return refuse(state.index, Refusal.STALE_SESSION, "session_has_expired", session, known.info.name)
     for other in state.members.values():
         if other.info.name == info.name and other.info.id != info.id:
-            return refuse(state.index, Refusal.CONFLICT, "member_name_taken", info.name, other.info.id)
+            code = "member_name_disconnected" if disconnected_on(state, other.info.id) else "member_name_taken"
+            return refuse(state.index, Refusal.CONFLICT, code, info.name, other.info.id)
     if known is None and len(state.members) >= MEMBERS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_members", MEMBERS_MAX)
     return None
@@ -163,6 +176,8 @@ def _flaw(info: MemberInfo, session: int) -> str:
         return coded("level_not_positive", info.level)
     if max(map(len, (info.address, info.http, info.dc, info.version, info.incarnation))) > ADDRESS_LENGTH_MAX:
         return coded("member_info_length", ADDRESS_LENGTH_MAX)
+    if max(len(info.place), len(info.machine)) > ADDRESS_LENGTH_MAX:
+        return coded("member_host_length", ADDRESS_LENGTH_MAX)
     if len(info.tags) > TAGS_MAX or any(len(key) + len(value) > NAME_LENGTH_MAX for key, value in info.tags):
         return coded("tags_limit", TAGS_MAX, NAME_LENGTH_MAX)
     if not NODE_RUNS_MAX_MIN <= info.runs_max <= NODE_RUNS_MAX_MAX:

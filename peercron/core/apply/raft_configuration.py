@@ -20,8 +20,8 @@ from peercron.core.queries.member_names_and_sessions import NAMES_LEVEL
 def configure(state: ClusterState, configuration: Configuration) -> None:
     """Store the members of a committed Raft configuration. Removed members get no new work.
 
-    The row of a removed member stays in `state.members` until the member's session has ended, because the member may
-    still be running jobs.
+    The row of a removed member stays in `state.members` until its session and its attempts have ended, because the
+    member may still be running jobs.
     """
     state.index += 1
     if configuration.recoveries != state.recoveries:
@@ -67,7 +67,9 @@ def remember_names(state: ClusterState, names: Mapping[str, str]) -> None:
 
 
 def forget_if_removed(state: ClusterState, member_id: str) -> None:
-    """Drop the member's rows if it is no longer in the Raft configuration and its session has ended."""
+    """Drop the member's rows if it has left the Raft configuration, and its session and attempts have ended."""
+    if member_id in state.live_attempts:
+        return
     if state.seats and member_id not in state.seats and not state.members[member_id].open:
         forget_node(state, state.members.pop(member_id).info.name)
         state.results.pop(member_id, None)

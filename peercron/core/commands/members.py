@@ -5,26 +5,45 @@ from __future__ import annotations
 from peercron.core.commands.declaration import NAME, Bound, Command, command
 from peercron.core.limits import ADDRESS_LENGTH_MAX
 from peercron.core.model.members import MemberInfo, Role
+from peercron.core.stored_format import since
 
 
 @command("open", since=1)
 class OpenSession(Command):
-    """Open a new session of a node. Everything that the node held in earlier sessions is released."""
+    """Open a new session of a node. It takes over the attempts in `adopt`, and nothing else of earlier sessions."""
 
     info: MemberInfo
     #: Number of the session, larger than the numbers of all earlier sessions of the node.
     session: int
+    #: (run id, token) of every attempt that the node holds: running, being ended, or ended and not reported yet.
+    adopt: tuple[tuple[str, int], ...] = since(4, default=())
 
 
 @command("expire", since=1)
 class ExpireSession(Command):
     """End a session, because the member has not renewed it in time, or because the member stops.
 
-    The member's live attempts are lost. Their runs are retried if the policies of the jobs allow this.
+    Its attempts with a `lost_after` are disconnected. The others are lost, and their runs are retried if the policies
+    of the jobs allow this.
     """
 
     member: str  # the `MemberInfo.id` of the member
     session: int
+
+
+@command("stop_session", since=4)
+class StopSession(Command):
+    """Mark an open session as stopping, so that it gets no new runs. The mark lasts until the session ends."""
+
+    member: str  # the `MemberInfo.id` of the member
+    session: int
+
+
+@command("confirm_down", since=4)
+class ConfirmDown(Command):
+    """Lose the member's disconnected attempts at once, because a person knows that their host is off."""
+
+    member: str  # the `MemberInfo.id` of the member
 
 
 @command("invite", since=1, bounds={"address": Bound(ADDRESS_LENGTH_MAX), "name": NAME})

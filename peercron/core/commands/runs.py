@@ -81,6 +81,27 @@ class AttemptStarted(Command):
     run_id: str
     token: int
     started_ms: int
+    #: The first value of `Attempt.lost_after_ms`.
+    lost_after_ms: int = since(4, default=0)
+
+
+@command("extend_attempt", since=4)
+class ExtendAttempt(Command):
+    """Raise the time for which a started attempt outlives its session. That session must be open."""
+
+    run_id: str
+    token: int
+    lost_after_ms: int
+
+
+@command("expire_attempt", since=4)
+class ExpireAttempt(Command):
+    """Lose a disconnected attempt, because its `lost_after` is over. The leader proposes this."""
+
+    run_id: str
+    token: int
+    #: The ended session for which the leader has counted. If another one has adopted the attempt, nothing changes.
+    session: int
 
 
 @command("ready", since=2)

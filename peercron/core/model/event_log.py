@@ -19,7 +19,7 @@ AUDIT: Final = "audit"
 KINDS: Final[dict[str, tuple[str, ...]]] = {
     "job": ("created", "changed", "deleted", "paused", "resumed"),
     "run": (
-        *("created", "assigned", "started", "retrying", "cancelling"),
+        *("created", "assigned", "started", "disconnected", "adopted", "retrying", "cancelling"),
         *("succeeded", "failed", "timed_out", "cancelled", "lost", "skipped", "missed"),
     ),
     "member": ("up", "down", "joined", "left", "invited", "drained", "undrained"),

@@ -113,6 +113,8 @@ class Definition:
     #: Empty: none.
     ping: str = since(3, default="")
     keep: Keep = since(3, default=KEEP_AS_NODE)
+    #: How long a started attempt outlives the session of its node. None: `reconciler.lost_after` chooses the time.
+    lost_after_ms: int | None = since(4, default=None)
 
     @property
     def key(self) -> str:

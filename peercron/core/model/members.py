@@ -95,11 +95,15 @@ class MemberInfo:
     incarnation: str = ""
     #: Maximum number of attempts that the cluster lets the node run at the same time.
     runs_max: int = since(3, default=NODE_RUNS_MAX)
+    #: Names the data directory in this boot of the host. A reboot and a copy change it. Empty: unknown.
+    place: str = since(4, default="")
+    #: Names the data directory on this hardware. A copy changes it, a reboot does not. Empty: unknown.
+    machine: str = since(4, default="")
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A member and its last session. When a session ends, so do the attempts and lock waiters of this session."""
+    """A member and its last session. Its lock waiters end with the session, and its attempts without `lost_after`."""
 
     info: MemberInfo
     #: Number of the session. Each new session of the member has a larger number.
@@ -108,3 +112,5 @@ class Member:
     open: bool
     opened_ms: int
     expired_ms: int | None = None
+    #: True: the session is open, but its node is about to stop or to restart.
+    stopping: bool = since(4, default=False)

@@ -50,6 +50,7 @@ LIVE_ATTEMPT_STATES = frozenset({AttemptState.ASSIGNED, AttemptState.READY, Atte
 class Attempt:
     n: int
     member: str
+    #: The session that got the attempt, or the last one that has adopted it.
     session: int
     #: The fencing token: the index of the command that granted the attempt. So each later attempt of any job has a
     #: larger token. If a node started the attempt without the leader (mode slice), the token is the slot in
@@ -72,6 +73,8 @@ class Attempt:
     #: Processor time of all processes of the attempt, and the peak memory of the largest process. 0: unknown.
     cpu_ms: int = since(3, default=0)
     peak_bytes: int = since(3, default=0)
+    #: How long the attempt outlives its session; see `queries.disconnected_attempts`. It never falls.
+    lost_after_ms: int = since(4, default=0)
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,6 +23,7 @@ from peercron.core.limits import (
     KEEP_OUTPUT_BYTES_MIN,
     LEDGER_KEPT_PER_JOB,
     LIVE_RUNS_PER_JOB_MAX,
+    LOST_AFTER_MS_MAX,
     MEMBERS_MAX,
     MEMORY_BYTES_MAX,
     MISFIRE_REPLAY_MAX,
@@ -121,6 +122,8 @@ def _flaw_of_policies(definition: Definition, level: int) -> str:
         return coded("ms_range", "kill_grace", 0, TIMEOUT_MS_MAX)
     if not 0 <= definition.failback_after_ms <= TIMEOUT_MS_MAX:
         return coded("ms_range", "failback_after", 0, TIMEOUT_MS_MAX)
+    if not 0 <= (definition.lost_after_ms or 0) <= LOST_AFTER_MS_MAX:
+        return coded("ms_range", "lost_after", 0, LOST_AFTER_MS_MAX)
     if not 0 <= definition.processes_max <= PROCESSES_MAX_MAX:
         return coded("processes_max_range", PROCESSES_MAX_MAX)
     if definition.processes_max and not isinstance(definition.task, CommandTask | ClassTask):

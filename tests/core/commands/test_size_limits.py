@@ -67,7 +67,7 @@ ELSEWHERE = {
 #: HTTP request, the route shortens them.
 CUT = {
     "AbandonRestore", "AdoptSnapshot", "AttemptFinished", "AttemptReady", "AttemptStarted", "BeginMessage",
-    "BeginRestore", "Contend",
+    "BeginRestore", "ConfirmDown", "Contend", "ExpireAttempt", "ExtendAttempt", "StopSession",
     "DrainMember", "EndRuns", "ExpireSession", "Fire", "GrantLock", "NackItems", "OpenSession", "PlaceRun",
     "RecordDelivery", "RecordPing", "RecordSlices", "ReportHealth", "ReportProblems", "StageSnapshot", "TakeItem",
 }  # fmt: skip

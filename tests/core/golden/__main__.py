@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.core import builders, test_limits
 from tests.core import test_golden_results as results
-from tests.core import test_limits
 from tests.core.cluster_at_limits import lower_limits
 
 
@@ -19,6 +19,7 @@ def write(name: str, lines: Iterator[str]) -> None:
 
 
 write(test_limits.NAME, test_limits.lines())
+builders.LEVEL = results.LEVEL
 write(results.COMMANDS, results.results_of_random_commands())
 for name, scene in results.CLUSTERS.items():
     write(name, results.results_of_cluster(scene))

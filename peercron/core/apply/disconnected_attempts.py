@@ -1,0 +1,122 @@
+"""Attempts that outlive their session: how their `lost_after` grows, and how they are adopted or lost."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from peercron.core.apply.attempts import live_attempt, lose_attempt, lost_after_in_range, stale_attempt
+from peercron.core.apply.declaration import applies
+from peercron.core.apply.raft_configuration import forget_if_removed
+from peercron.core.apply.runs import use_room
+from peercron.core.cluster_state import ClusterState
+from peercron.core.command_result import Done, Refusal, Verdict, refuse
+from peercron.core.commands.members import ConfirmDown
+from peercron.core.commands.runs import ExpireAttempt, ExtendAttempt
+from peercron.core.model.members import Member, MemberInfo
+from peercron.core.model.runs import Attempt, AttemptState, Run
+from peercron.core.queries.disconnected_attempts import disconnected_on, is_disconnected
+from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.reasons import coded
+from peercron.core.struct_rows import replace
+
+
+@applies(ExtendAttempt)
+def extend_attempt(state: ClusterState, command: ExtendAttempt) -> Verdict:
+    """Raise the `lost_after` of a started attempt. Returns the value that the attempt has now."""
+    run, attempt = live_attempt(state, command.run_id, command.token)
+    if run is None or attempt is None:
+        return stale_attempt(state, command.run_id, command.token)
+    if is_disconnected(state, attempt):  # the leader already counts with the old value
+        name = name_of(state, attempt.member)
+        return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", attempt.session, name)
+    if attempt.state is not AttemptState.STARTED:
+        return refuse(state.index, Refusal.NOT_READY, "attempt_not_started", attempt.n, run.id)
+    lost_after_ms = max(attempt.lost_after_ms, lost_after_in_range(command.lost_after_ms))
+    _store(state, run, replace(attempt, lost_after_ms=lost_after_ms))
+    return Done(state.index, lost_after_ms)
+
+
+@applies(ExpireAttempt)
+def expire_attempt(state: ClusterState, command: ExpireAttempt) -> Verdict:
+    """Lose an attempt that is still disconnected from the same session."""
+    run, attempt = live_attempt(state, command.run_id, command.token)
+    if run is None or attempt is None:
+        return stale_attempt(state, command.run_id, command.token)
+    if not _is_disconnected_from(state, attempt, command.session):
+        return refuse(state.index, Refusal.STALE_PLAN, "attempt_not_disconnected", attempt.n, run.id, command.session)
+    lose_attempt(state, run, coded("lost_after_over", name_of(state, attempt.member), attempt.lost_after_ms))
+    _after_losses(state, attempt.member)
+    return Done(state.index, command.token)
+
+
+@applies(ConfirmDown)
+def confirm_down(state: ClusterState, command: ConfirmDown) -> Verdict:
+    """Lose the disconnected attempts of a member at once. Returns their number."""
+    member = state.members.get(command.member)
+    if member is None:
+        return refuse(state.index, Refusal.NOT_FOUND, "no_member", command.member)
+    disconnected = disconnected_on(state, command.member)
+    if member.open and not disconnected:
+        return refuse(state.index, Refusal.CONFLICT, "member_not_down", member.info.name)
+    for run, _ in disconnected:
+        lose_attempt(state, state.runs[run.id], coded("confirmed_down", member.info.name))
+    _after_losses(state, command.member)
+    return Done(state.index, len(disconnected))
+
+
+def adopt(state: ClusterState, member: Member, held: Iterable[tuple[str, int]]) -> None:
+    """Move attempts to the member's new session. Entries of `held` that are no live attempts of it are ignored."""
+    for run_id, token in held:
+        run, attempt = live_attempt(state, run_id, token)
+        if run is None or attempt is None or attempt.member != member.info.id or attempt.session == member.session:
+            continue
+        _store(state, run, replace(attempt, session=member.session))
+        _record(state, "adopted", run, attempt)
+
+
+def lose_or_disconnect(state: ClusterState, ended: Member, reason: str, *, successor: MemberInfo | None) -> None:
+    """Lose the attempts of an ended session that are certainly dead. The others stay live, and are disconnected.
+
+    `ended`: the member as it was before the command. `successor`: the node that has replaced the session, after it has
+    adopted all that it holds. None: the session has expired.
+    """
+    are_dead = successor is not None and _is_same_host(ended.info, successor)
+    for listed, attempt in disconnected_on(state, ended.info.id):
+        if not _is_of(ended, attempt):
+            continue
+        run = state.runs[listed.id]  # the loss of another shard may have changed the row
+        if are_dead or not attempt.lost_after_ms:
+            lose_attempt(state, run, reason)
+        elif ended.open:
+            _record(state, "disconnected", run, attempt, lost_after_ms=attempt.lost_after_ms)
+            state.touch(run.job_uid)
+
+
+def _is_of(member: Member, attempt: Attempt) -> bool:
+    """Return whether the attempt belongs to the member's last session. An older one may have run on another host."""
+    return attempt.session == member.session
+
+
+def _is_same_host(old: MemberInfo, new: MemberInfo) -> bool:
+    """Return whether both sessions are of one host. If not, the new one may be a clone whose original still runs."""
+    return bool((old.place and old.place == new.place) or (old.machine and old.machine == new.machine))
+
+
+def _is_disconnected_from(state: ClusterState, attempt: Attempt, session: int) -> bool:
+    return attempt.session == session and is_disconnected(state, attempt)
+
+
+def _after_losses(state: ClusterState, member_id: str) -> None:
+    if state.members[member_id].open:
+        use_room(state, member_id)
+    forget_if_removed(state, member_id)
+
+
+def _store(state: ClusterState, run: Run, attempt: Attempt) -> None:
+    state.runs[run.id] = replace(run, attempts=(*run.attempts[:-1], attempt))
+    state.touch(run.job_uid)
+
+
+def _record(state: ClusterState, what: str, run: Run, attempt: Attempt, **facts: int) -> None:
+    node = name_of(state, attempt.member)
+    state.record_event("run", what, run.job_key, run=run.id, node=node, attempt=attempt.n, token=attempt.token, **facts)
