@@ -54,6 +54,8 @@ class Launch(TypedDict):
     #: The results of earlier steps, as a JSON object. Missing: the attempt is not a step of a flow, so its own result
     #: is not kept.
     results: NotRequired[str]
+    #: TERM and KILL come this much later than the lease says. The message `extend` raises the value. Missing: 0.
+    lost_after_s: NotRequired[float]
 
 
 class Ended(TypedDict):
@@ -95,7 +97,13 @@ _LAUNCH_TYPES: dict[str, type | tuple[type, ...]] = {
     "processes": int,
 }
 #: Keys that a launch may lack.
-_OPTIONAL_TYPES: dict[str, type] = {"input": str, "memory": int, "background": bool, "results": str}
+_OPTIONAL_TYPES: dict[str, type | tuple[type, ...]] = {
+    "input": str,
+    "memory": int,
+    "background": bool,
+    "results": str,
+    "lost_after_s": (int, float),
+}
 assert _LAUNCH_TYPES.keys() | _OPTIONAL_TYPES.keys() == Launch.__annotations__.keys()
 
 

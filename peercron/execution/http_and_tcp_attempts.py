@@ -52,6 +52,8 @@ class _Call:
     started_ms: int | None = None
     #: The result, if the call was ended before its response was complete.
     forced_end: _Ending | None = None
+    #: How long the call outlives the node's lease.
+    lost_after_s: float = 0.0
 
     @property
     def ends_at(self) -> float:
@@ -109,10 +111,14 @@ class HttpAttempts:
     def set_lease(self, stop_at: float) -> None:
         """Store when the lease ends, in seconds of CLOCK_MONOTONIC.
 
-        At that time, all calls are ended, except those that may outlive a session.
+        At that time, all calls are ended, except those that are extended or may outlive a session.
         """
         self._stop_at = lease.from_monotonic(stop_at)
         self._end_late_calls()
+
+    def extend(self, run_id: str, token: int, lost_after_s: float) -> None:
+        if call := self._calls.get((run_id, token)):
+            call.lost_after_s = lost_after_s
 
     def _end_late_calls(self) -> None:
         """End the calls whose time is over, and set a timer for the next deadline.
@@ -123,10 +129,10 @@ class HttpAttempts:
             self._timer.cancel()
             self._timer, self._check_at = None, math.inf
         now = lease.now()
-        if now >= self._stop_at:
-            self.end_all(reasons.LEASE_ENDED)
         for call in self._calls.values():
-            if now >= call.deadline_at:
+            if now >= self._stop_at + call.lost_after_s and not call.spec.outlives_session:
+                self._end(call, AttemptState.LOST, reasons.LEASE_ENDED)
+            elif now >= call.deadline_at:
                 self._end(call, AttemptState.TIMED_OUT, reasons.DEADLINE_PASSED, deadline_passed=True)
             elif now >= call.timeout_at:
                 self._end(call, AttemptState.TIMED_OUT, reasons.timed_out(call.spec.timeout_ms / 1_000))
@@ -137,13 +143,19 @@ class HttpAttempts:
             self._timer = asyncio.get_running_loop().call_later(self._check_at - now, self._end_late_calls)
 
     def _end_of(self, call: _Call) -> float:
-        """Return the call's deadline on the clock of `lease.now`, assuming that the lease is not extended."""
-        return call.ends_at if call.spec.outlives_session else min(call.ends_at, self._stop_at)
+        """Return the call's deadline on the clock of `lease.now`, assuming that the lease is not renewed."""
+        return call.ends_at if call.spec.outlives_session else min(call.ends_at, self._stop_at + call.lost_after_s)
 
     def end_all(self, reason: str) -> None:
         """End all calls, except those that may outlive a session."""
         for call in tuple(self._calls.values()):
             if not call.spec.outlives_session:
+                self._end(call, AttemptState.LOST, reason)
+
+    def end_unextended(self, reason: str) -> None:
+        """End the calls that end with the lease."""
+        for call in tuple(self._calls.values()):
+            if not call.spec.outlives_session and not call.lost_after_s:
                 self._end(call, AttemptState.LOST, reason)
 
     async def close(self) -> None:

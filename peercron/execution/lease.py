@@ -36,14 +36,17 @@ class Deadlines(NamedTuple):
 
 
 def attempt_deadlines(launch: Launch, lease: Deadlines) -> Deadlines:
-    """Return the deadlines of an attempt: its own (`until`), or else those of the lease.
+    """Return the deadlines of an attempt: its own (`until`), or else those of the lease plus its `lost_after_s`.
 
     If the attempt has no `until` and may outlive the lease (`keep`), both deadlines are infinite.
     """
     if launch["until"]:
         stop_at, kill_at = launch["until"]
         return Deadlines(stop_at, kill_at)
-    return Deadlines(math.inf, math.inf) if launch["keep"] else lease
+    later_s = launch.get("lost_after_s", 0.0)
+    return (
+        Deadlines(math.inf, math.inf) if launch["keep"] else Deadlines(lease.stop_at + later_s, lease.kill_at + later_s)
+    )
 
 
 class Lease:

@@ -48,6 +48,7 @@ class _RunningAttempt:
     waits_for_lease: bool = False
     #: True: the guardian was asked to end the attempt.
     is_ending: bool = False
+    lost_after_s: float = 0.0
 
     @property
     def is_with_guardian(self) -> bool:
@@ -88,14 +89,14 @@ class CommandAttempts:
         #: address.
         self._variables = {"PEERCRON_CACERT": str(config.ca.resolve())} if config.ca else {}
 
-    def launch(self, spec: AttemptSpec, task: CommandTask | ClassTask) -> None:
+    def launch(self, spec: AttemptSpec, task: CommandTask | ClassTask, lost_after_s: float = 0.0) -> None:
         key = file_stem(spec.run_id, spec.token)
         launch = _launch_message(key, spec, task, self._variables)
         if isinstance(task, ClassTask):
             message = self.workers.assign(launch, spec, task, self._clock.wall_ms())
         else:
             message = {"do": "launch", "launch": launch}
-        attempt = self._running[key] = _RunningAttempt(spec, message)
+        attempt = self._running[key] = _RunningAttempt(spec, message, lost_after_s=lost_after_s)
         if len(encode(message)) > LINE_BYTES_MAX:
             self._end(key, AttemptState.FAILED, f"the task is larger than {LINE_BYTES_MAX} bytes")
         else:
@@ -125,21 +126,40 @@ class CommandAttempts:
         # An idle guardian needs no lease. It gets the lease before the next launch.
         self._lease_sent = bool(self._running) and self.guardian.send(self._lease)
         for attempt in [attempt for attempt in self._running.values() if attempt.waits_for_lease]:
-            self.launch(attempt.spec, attempt.spec.task)  # type: ignore[arg-type] # the task was launched before
+            assert isinstance(attempt.spec.task, CommandTask | ClassTask)
+            self.launch(attempt.spec, attempt.spec.task, attempt.lost_after_s)
+
+    def extend(self, run_id: str, token: int, lost_after_s: float) -> None:
+        key = file_stem(run_id, token)
+        if (attempt := self._running.get(key)) is not None:
+            attempt.lost_after_s = lost_after_s
+            if attempt.is_with_guardian:
+                self.guardian.send({"do": "extend", "key": key, "lost_after_s": lost_after_s})
+
+    def end_unextended(self, reason: str) -> None:
+        """End the attempts that are not extended, with the same exception as `end_all`."""
+        self._prepare_end(reason, [key for key, attempt in self._running.items() if not attempt.lost_after_s])
+        self.guardian.send({"do": "end_unextended", "reason": reason})
 
     def end_all(self, reason: str) -> None:
         """End all attempts. An attempt with `outlives_session` is spared if the guardian already has it."""
-        for key, attempt in tuple(self._running.items()):
-            if attempt.is_with_guardian:
-                attempt.is_ending = True
+        self._prepare_end(reason, list(self._running))
+        self.guardian.send({"do": "end_all", "reason": reason})
+
+    def _prepare_end(self, reason: str, keys: list[str]) -> None:
+        """End those of the attempts that no guardian has. The caller must tell the guardian to end the others."""
+        for key in keys:
+            if self._running[key].is_with_guardian:
+                self._running[key].is_ending = True
             else:
                 self._end(key, AttemptState.LOST, reasons.not_started(reason), never_started=True)
-        self.guardian.send({"do": "end_all", "reason": reason})
 
     # Messages to and from the guardian.
 
     def _send_launch(self, attempt: _RunningAttempt) -> None:
         assert attempt.unsent is not None
+        if attempt.lost_after_s:
+            attempt.unsent["launch"]["lost_after_s"] = attempt.lost_after_s
         if self._send_with_lease(attempt.unsent):
             attempt.unsent = None
 

@@ -62,6 +62,10 @@ class Supervisor:
         self._calls = HttpAttempts(clock, self._handle_start, self._handle_result, self._outputs)
         self._running: dict[tuple[str, int], AttemptSpec] = {}
         self._ended: dict[tuple[str, int], None] = {}
+        #: Attempts for which `forget` has not been called yet. They may have ended.
+        self._unforgotten: set[tuple[str, int]] = set()
+        #: `lost_after_s` of the running attempts that are extended.
+        self._extended: dict[tuple[str, int], float] = {}
         #: Held attempts that wait for a call of `release`. An attempt that runs a command is added once its process is
         #: prepared. Other attempts need no preparation, and are added at their launch.
         self._ready: dict[tuple[str, int], AttemptSpec] = {}
@@ -103,6 +107,8 @@ class Supervisor:
             log.warning("already started, not started again: run %s, fencing token %d", spec.run_id, spec.token)
             return
         self._running[key] = spec
+        if spec.until is None:  # an attempt with its own deadlines belongs to no session
+            self._unforgotten.add(key)
         if self._closing or len(self._running) > self._running_max:
             self._refuse(spec)
         elif spec.held and not isinstance(spec.task, CommandTask):
@@ -120,6 +126,7 @@ class Supervisor:
             self._commands.release(run_id, token)
         else:
             self._start(replace(spec, held=False))
+            self._pass_extension(run_id, token)
 
     def _start(self, spec: AttemptSpec) -> None:
         match spec.task:
@@ -148,11 +155,47 @@ class Supervisor:
         self._commands.set_lease(stop_at_monotonic_s, kill_at_monotonic_s)
         self._calls.set_lease(stop_at_monotonic_s)
 
-    async def kill_all(self, reason: str) -> None:
-        """End all attempts that depend on the node's session, and wait until they are dead.
+    def extend(self, run_id: str, token: int, lost_after_s: float) -> None:
+        """Let a running attempt outlive the lease: its TERM and KILL come `lost_after_s` later. Never lowers the value.
 
-        Call this when the session was lost. Processes get TERM first. Those that do not exit get KILL no later than the
-        lease's KILL deadline, and are dead soon afterwards.
+        Pass only a value that the log has committed. Otherwise the cluster could start the next attempt too early.
+        """
+        key = (run_id, token)
+        if key in self._running and self._running[key].until is None and lost_after_s > self._extended.get(key, 0.0):
+            self._extended[key] = lost_after_s
+            self._pass_extension(run_id, token)
+
+    def _pass_extension(self, run_id: str, token: int) -> None:
+        if lost_after_s := self._extended.get((run_id, token)):
+            self._commands.extend(run_id, token, lost_after_s)
+            self._calls.extend(run_id, token, lost_after_s)
+
+    def held(self) -> set[tuple[str, int]]:
+        """Return (run id, token) of the attempts that run, are being ended, or have a result that is not forgotten.
+
+        Any other attempt that this node was ever given is dead, unless it has deadlines of its own.
+        """
+        return self._unforgotten | {key for key, spec in self._running.items() if spec.until is None}
+
+    def forget(self, run_id: str, token: int) -> None:
+        """Drop the result of an attempt, now or when it ends. Call this when the log has ended the attempt."""
+        self._unforgotten.discard((run_id, token))
+
+    async def end_unextended(self, reason: str) -> None:
+        """End the attempts that end with the lease, and wait until they are dead. Call this when the session was lost.
+
+        Processes get TERM first. Those that do not exit get KILL no later than the lease's KILL deadline.
+        """
+        keys = [key for key, spec in self._running.items() if not spec.outlives_session and key not in self._extended]
+        self._end_held(AttemptState.LOST, reason, [key for key in self._ready if key not in self._extended])
+        self._commands.end_unextended(reason)
+        self._calls.end_unextended(reason)
+        await self._wait_until(lambda: self._running.keys().isdisjoint(keys))
+
+    async def kill_all(self, reason: str) -> None:
+        """End all attempts that depend on the node's session, also the extended ones, and wait until they are dead.
+
+        Processes get TERM first. Those that do not exit get KILL after their grace period, or at their KILL deadline.
         """
         self._end_held(AttemptState.LOST, reason, list(self._ready))
         self._commands.end_all(reason)
@@ -247,9 +290,12 @@ class Supervisor:
         key = (result.run_id, result.token)
         del self._running[key]
         self._ready.pop(key, None)
+        self._extended.pop(key, None)
         self._ended[key] = None
         if len(self._ended) > ENDED_REMEMBERED_MAX:
-            del self._ended[next(iter(self._ended))]
+            oldest = next(iter(self._ended))
+            del self._ended[oldest]
+            self.forget(*oldest)
         self._attempt_ended.set()
         try:
             self._on_finished(result)

@@ -66,6 +66,11 @@ class Attempt:
         self.launch, self.key, self.used_waiting_worker = launch, launch["key"], True
         self.start_timeout(now)
 
+    @property
+    def lost_after_s(self) -> float:
+        """How long the attempt outlives the lease. If this is not 0, the attempt is *extended*."""
+        return self.launch.get("lost_after_s", 0.0)
+
     def start_timeout(self, now: float) -> None:
         self.held = False
         self.timeout_at = now + self.launch["timeout_s"] if self.launch["timeout_s"] else math.inf

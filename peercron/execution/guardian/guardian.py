@@ -132,6 +132,10 @@ class Guardian:
                 self._release(self._attempts.get(message["key"]))
             case "stop":
                 self._stop(message["key"], str(message["reason"]))
+            case "extend":
+                self._extend(self._attempts.get(message["key"]), float(message["lost_after_s"]))
+            case "end_unextended":
+                self._end_unextended(str(message["reason"]))
             case "end_all":
                 self._end_all(str(message["reason"]), keep=True)
             case "close":
@@ -204,6 +208,13 @@ class Guardian:
             attempt.start_timeout(now())
             with contextlib.suppress(OSError):
                 attempt.channel.send(json.dumps({"go": True}).encode())
+
+    def _extend(self, attempt: Attempt | None, lost_after_s: float) -> None:
+        """Postpone the deadlines of an attempt. Its shepherd needs the value too, in case this process hangs later."""
+        if attempt is not None and lost_after_s > attempt.lost_after_s:
+            attempt.launch["lost_after_s"] = lost_after_s
+            with contextlib.suppress(OSError):
+                attempt.channel.send(json.dumps({"lost_after_s": lost_after_s}).encode())
 
     # Reports from the shepherds.
 
@@ -371,6 +382,12 @@ class Guardian:
         attempt.kill_at = min(attempt.kill_at, kill_at, instant + attempt.launch["grace_s"])
         with contextlib.suppress(OSError):
             attempt.channel.send(json.dumps({"kill_at": attempt.kill_at}).encode())
+
+    def _end_unextended(self, reason: str) -> None:
+        """End the attempts that end with the lease."""
+        for attempt in self._attempts.values():
+            if not attempt.launch["keep"] and not attempt.lost_after_s:
+                self._end(attempt, LOST, reason)
 
     def _end_all(self, reason: str, *, keep: bool, grace_s: float = math.inf) -> None:
         """End all attempts. If `keep` is true, do not end waiting workers or attempts that may outlive the lease."""

@@ -97,6 +97,7 @@ class Shepherd:
         self._record = self._record_path()
         self._mark = os.urandom(16).hex()
         self._worker: LineSocket | None = None
+        self._guardian_died = False
 
         #: Pid of the command. 0: no process was started for it.
         self._command = 0
@@ -391,25 +392,32 @@ class Shepherd:
 
     # Messages to and from the guardian.
 
-    def _read_guardian(self) -> None:
+    def _read_guardian(self) -> bool:
+        """Handle one message. Returns False if no message is waiting, or if the guardian has died."""
+        if self._guardian_died:
+            return False
         try:
             data = self._guardian.recv(ASSIGNMENT_BYTES_MAX)
         except BlockingIOError:
-            return
+            return False
         except ConnectionError:
             data = b""
         if data:
             self._handle_guardian_message(json.loads(data))
-            return
+            return True
+        self._guardian_died = True
         self._selector.unregister(self._guardian.fileno())
         # The command gets KILL at the end of the grace period, or at `_kill_deadline` if that is earlier.
         self._end(reasons.GUARDIAN_DIED, kill_at=now() + self._launch["grace_s"])
+        return False
 
     def _handle_guardian_message(self, message: dict[str, Any]) -> None:
         if "kill_at" in message:
             self._kill_at = min(self._kill_at, message["kill_at"])
             # If the forked child still waits to start the command, closing the pipe makes it exit at once.
             self._start_pipe.close()
+        elif "lost_after_s" in message:
+            self._launch["lost_after_s"] = message["lost_after_s"]
         elif "go" in message:
             self._let_start()
         else:
@@ -441,6 +449,9 @@ class Shepherd:
         instant = now()
         if self._report_start_at <= instant:
             self._send_start()
+        # A later deadline may wait in the socket, if this process was held up by the disk.
+        while self._kill_deadline() <= instant and self._read_guardian():
+            pass
         if self._kill_deadline() <= instant:  # the guardian must be hung, or it would have ended the attempt by now
             reason = reasons.DEADLINE_PASSED if self._launch["until"] else reasons.LEASE_ENDED
             self._end(reason, kill_at=self._kill_deadline())
