@@ -147,6 +147,12 @@ FIELDS = (
         NODE_RUNS_MAX,
     ),
     Field(
+        "lost_after_max", "DURATION",
+        "Longest time for which an attempt on this node goes on after the node has lost the cluster. It limits the "
+        "`lost_after` of all jobs. With 0s, attempts end with the node's lease. Default: 30d.",
+        default="30d",
+    ),
+    Field(
         "archive", "DIR",
         "Directory, such as a mounted share, for compressed copies of the outputs of this node's runs.",
         Kind.PATH, None,

@@ -13,7 +13,7 @@ from typing import Any
 
 from peercron.config.fields import FIELDS, Value, gather, misspelt_variables
 from peercron.config.timeouts import PROFILES, Timers
-from peercron.core.limits import MEMBERS_MAX, NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
+from peercron.core.limits import LOST_AFTER_MS_MAX, MEMBERS_MAX, NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
 from peercron.errors import ConfigError, Problem
 from peercron.net.address import (
     NAME_PATTERN,
@@ -92,6 +92,8 @@ class Settings:
     remove_dead_after_ms: int | None = None
     #: Maximum number of runs that the cluster places on this node at the same time.
     runs_max: int = NODE_RUNS_MAX
+    #: The largest `lost_after` that the node asks for.
+    lost_after_max_ms: int = LOST_AFTER_MS_MAX
     #: How long the node remembers ended runs.
     keep_history_ms: int = KEEP_HISTORY_MS
     #: Largest size of the history of ended runs.
@@ -214,6 +216,7 @@ class _SettingsReader:
         if self.get("first_token") and secret is None and max(len(peers), self.get("expect")) > 1:
             self.wrong("first_token", "requires --secret-file, from which all nodes derive the same token")
         remove_dead_after_ms, runs_max, expect = self.remove_dead_after_ms(), self.runs_max(), self.expect()
+        lost_after_max_ms = self.duration_ms("lost_after_max", 0)
         keep_history_ms = self.duration_ms("keep_history", KEEP_HISTORY_MS_MIN)
         keep_output_ms = self.duration_ms("keep_output", KEEP_OUTPUT_MS_MIN)
         history_bytes_max = self.size("history_max", HISTORY_BYTES_MAX_MIN)
@@ -230,6 +233,7 @@ class _SettingsReader:
             http=http,
             remove_dead_after_ms=remove_dead_after_ms,
             runs_max=runs_max,
+            lost_after_max_ms=lost_after_max_ms,
             keep_history_ms=keep_history_ms,
             history_bytes_max=history_bytes_max,
             keep_output_ms=keep_output_ms,

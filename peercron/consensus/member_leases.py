@@ -7,6 +7,8 @@ renewal.
 The leader confirms a renewal only after a majority has confirmed that this leader still leads. So any later leader is
 elected after the lease began. A new leader waits for the full length of a lease before it gives the member's work to
 others. By then the lease has also ended by the member's own clock.
+
+An attempt with a `lost_after` outlives the lease by that time, and `AttemptLeases` makes the leader wait for it.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ from typing import Final
 #: Maximum difference in speed between the clocks of two machines, as a fraction (2 %).
 CLOCK_RATE_SHARE: Final = 0.02
 Session = tuple[str, int]  # (member id, session number)
+SessionAttempt = tuple[str, int, int]  # (run id, token, session number)
 
 #: Maximum number of unconfirmed renewals that a member remembers. The oldest is forgotten first.
 RENEWALS_REMEMBERED: Final = 64
@@ -115,3 +118,29 @@ class SessionLeases:
         self._renewed &= set(open_sessions)
         self._doomed |= {session for session, at in self._heard_s.items() if now_s - at > limit_s}
         return [session for session in open_sessions if session in self._doomed]
+
+
+@dataclass(slots=True)
+class AttemptLeases:
+    """How long disconnected attempts may still live, as the leader measures it. A new leader starts every count again.
+
+    The leader sees the end of a session only after the member has sent its last confirmed renewal. So the attempt is
+    dead one lease and its `lost_after` later. The session is part of the key: after an adoption, a count starts anew.
+    """
+
+    lease_s: float
+    _ends_s: dict[SessionAttempt, float] = field(default_factory=dict)
+
+    def watch(self, lost_after_s: dict[SessionAttempt, float], now_s: float) -> None:
+        """Count for exactly these attempts. The count of one that is new begins now."""
+        self._ends_s = {
+            attempt: self._ends_s.get(attempt, now_s + self.wait_s(seconds))
+            for attempt, seconds in lost_after_s.items()
+        }
+
+    def wait_s(self, lost_after_s: float) -> float:
+        return (self.lease_s + lost_after_s) * (1 + CLOCK_RATE_SHARE)
+
+    def expired(self, now_s: float) -> list[SessionAttempt]:
+        """Return the attempts that are certainly dead, unless a new session has adopted them."""
+        return [attempt for attempt, end_s in self._ends_s.items() if now_s > end_s]

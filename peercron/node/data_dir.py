@@ -15,6 +15,7 @@ from typing import Final
 
 from peercron.errors import ConfigError, DataDirError, Problem, TooOld
 from peercron.host.full_disk_errors import disk_full
+from peercron.host.machine import machine_identity
 
 FORMAT: Final = 2
 #: The file with this node's own secret. If the cluster has no shared secret, this secret signs the HTTP credentials of
@@ -188,6 +189,15 @@ class DataDir:
         last = json.loads(self._load() or "{}").get("place")
         return last is not None and last != self._place()
 
+    def place(self) -> str:
+        """Return `MemberInfo.place`. Without the id of the boot it is unknown, because a clone has the same inodes."""
+        place = self._place()
+        return "" if place.startswith(" ") else _digest(place)
+
+    def machine(self) -> str:
+        """Return `MemberInfo.machine`, or "" if the hardware is unknown."""
+        return _digest(machine) if (machine := self._machine()) else ""
+
     def read(self) -> Identity | None:
         """Return the identity; None if the directory is new.
 
@@ -254,6 +264,11 @@ class DataDir:
         file = os.fstat(self._lock)
         return f"{boot} {file.st_dev}:{file.st_ino}"
 
+    def _machine(self) -> str:
+        """Return a text that a restart of the machine keeps, and a copy of the directory changes. Empty: unknown."""
+        hardware = machine_identity()
+        return hardware and f"{hardware} {os.fstat(self._lock).st_ino}"
+
     def _random_below(self, limit: int) -> int:
         return secrets.randbelow(limit)
 
@@ -280,6 +295,11 @@ class DataDir:
         except OSError as error:
             cannot = DataDirError(f"{self.path} cannot be written: {error.strerror}")
             raise disk_full(error, self.path) or cannot from error
+
+
+def _digest(text: str) -> str:
+    """Return a short digest. The machine ID is confidential, so it must not enter the replicated state."""
+    return hashlib.blake2b(text.encode(), digest_size=16, person=b"peercron").hexdigest()
 
 
 def _take_lock(descriptor: int) -> None:

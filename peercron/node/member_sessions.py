@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Coroutine
-from dataclasses import replace
 from typing import Any, Final, Protocol
 
 from peercron.clock import Clock
@@ -15,10 +14,13 @@ from peercron.consensus.driver import Driver
 from peercron.consensus.member_leases import Session, SessionLease, SessionLeases
 from peercron.core.command_result import Done
 from peercron.core.commands.members import ExpireSession, OpenSession
-from peercron.core.feature_level import info_in_level
+from peercron.core.feature_level import info_in_level, with_late_fields
 from peercron.core.model.members import Member, MemberInfo
+from peercron.core.queries.disconnected_attempts import LOST_AFTER_LEVEL
+from peercron.core.queries.member_names_and_sessions import has_open_session
 from peercron.core.reasons import words
 from peercron.errors import DataDirError, NoLeader, ProposalError
+from peercron.node.attempt_expiry import AttemptExpiry
 from peercron.node.data_dir import DataDir, Identity, is_of_copy
 from peercron.node.proposals import Proposals
 from peercron.node.state_machine import StateMachine
@@ -54,8 +56,14 @@ class SessionOwner(Protocol):
     def session_refused(self, code: str, detail: str) -> None:
         """Handle the cluster's refusal to open a session for this node."""
 
-    async def session_lost(self) -> None:
-        """Stop the attempts that belong to the ended session. Returns when all of them have exited."""
+    def held_attempts(self) -> tuple[tuple[str, int], ...]:
+        """Return (run id, token) of the attempts that a new session must adopt."""
+
+    async def session_lost(self, *, for_good: bool) -> None:
+        """Stop the attempts that cannot outlive the ended session. Returns when all of them have exited.
+
+        `for_good`: this process will open no further session, so the attempts with a `lost_after` stop too.
+        """
 
 
 class NodeSessions:
@@ -111,6 +119,7 @@ class NodeSessions:
         self._reporting = False
         # Data about the sessions of all nodes, while this node leads.
         self.leader_sessions: SessionLeases | None = None
+        self._attempt_expiry: AttemptExpiry | None = None
         self._checked_s = float("-inf")
         self._expiring: set[Session] = set()
         #: Tasks in the background. `close` cancels them.
@@ -162,14 +171,19 @@ class NodeSessions:
         if self.leader_sessions is not None and now_s - self._checked_s >= every_s:
             self._checked_s = now_s
             self._expire_silent(self.leader_sessions, now_s, every_s)
+            if self._attempt_expiry is not None:
+                self._attempt_expiry.check(self._machine.state, now_s)
 
     def lead(self) -> None:
         """Start to confirm and expire the sessions of all nodes, because this node leads."""
         if self.leader_sessions is None:
             self.leader_sessions = SessionLeases(self._timers.lease_ms / 1000)
+            self._attempt_expiry = AttemptExpiry(self._timers.lease_ms / 1000, self._proposals.submit_as_leader)
 
     def stop_leading(self) -> None:
-        self.leader_sessions = None
+        if self._attempt_expiry is not None:
+            self._attempt_expiry.close()
+        self.leader_sessions = self._attempt_expiry = None
 
     async def leave(self) -> None:
         """End this node's session, so that the cluster need not wait for its expiry. Failures are only logged."""
@@ -205,6 +219,7 @@ class NodeSessions:
             self._needs_number = True
 
     def close(self) -> None:
+        self.stop_leading()
         for task in self._tasks:
             task.cancel()
 
@@ -227,9 +242,11 @@ class NodeSessions:
                 continue
             if self._requested[0] != self.identity.session:
                 self._requested = self.identity.session, self._clock.monotonic()
-            info = info_in_level(self._owner.describe(), self._machine.state.level)
+            level = self._machine.state.level
+            adopt = self._owner.held_attempts() if level >= LOST_AFTER_LEVEL else ()
+            command = OpenSession(info_in_level(self._owner.describe(), level), self.identity.session, adopt)
             try:
-                verdict = await self._proposals.submit(OpenSession(info, self.identity.session), OPEN_TIMEOUT_S)
+                verdict = await self._proposals.submit(command, OPEN_TIMEOUT_S)
             except NoLeader:
                 pass
             except ProposalError as error:
@@ -255,7 +272,7 @@ class NodeSessions:
         member = self.member
         if member is None or not self.is_open or self._reporting:
             return
-        own = replace(member.info, runs_max=self._owner.describe().runs_max)
+        own = with_late_fields(member.info, self._owner.describe())
         if (info := info_in_level(own, self._machine.state.level)) != member.info:
             self._reporting = True
             self._background(self._report(OpenSession(info, member.session)))
@@ -281,7 +298,8 @@ class NodeSessions:
 
         If the data directory was moved or copied, attempts of the previous session may be alive on another machine.
         Opening a new session would end the previous one at once, and the cluster would run the same work a second time.
-        So this node waits until the previous session expires. By then, the other machine has killed the attempts.
+        So this node waits until the previous session expires. By then, the other machine has killed the attempts
+        without a `lost_after`. The leader waits for the others.
         """
         if not await self._catch_up():
             return False
@@ -299,7 +317,8 @@ class NodeSessions:
     async def _choose_number(self) -> bool:
         """Make sure that `identity.session` is an unused number. Return False if the node cannot open a session now.
 
-        If the number was already used or the peers refuse it, kill the old session's attempts and take a new number.
+        If the number was already used or the peers refuse it, end the attempts that cannot outlive the old session, and
+        take a new number.
         """
         member = self.member
         if member is None or self._stops:
@@ -308,7 +327,7 @@ class NodeSessions:
         if member.session < self.identity.session and not copied and not self._needs_number:
             return True
         log.warning("session_lost", extra={"session": self.identity.session})
-        await self._owner.session_lost()
+        await self._owner.session_lost(for_good=copied)
         if copied:
             self._refuse_copy(member.session)
             return False
@@ -338,7 +357,7 @@ class NodeSessions:
         self._owner.session_refused("copied", f"{reason} (the cluster knows session {session} of this node)")
 
     async def _end_as_copy(self, session: int) -> None:
-        await self._owner.session_lost()
+        await self._owner.session_lost(for_good=True)
         self._refuse_copy(session)
 
     def _renew(self) -> None:
@@ -380,6 +399,8 @@ class NodeSessions:
         now_s = self._clock.monotonic()
         if self.leader_sessions is not sessions or sessions.is_doomed(session):
             return
+        if not has_open_session(self._machine.state, *session):
+            return  # it ended meanwhile, and the count for its attempts must begin after its last confirmed renewal
         body = (number, (now_s - heard_s) * 1000, self._clock.wall_ms())
         if session[0] == self._member_id:
             self.on_mail(self._member_id, "renewed", body)

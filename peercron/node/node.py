@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -96,6 +97,7 @@ class Node:
         self.member_id = identity.member
         self.machine = StateMachine(self.member_id)
         replica = open_replica(dependencies, identity, self.machine)
+        self._place, self._hardware = self._data_dir.place(), self._data_dir.machine()
         self._was_moved = self._data_dir.was_moved()
         identity = self._identity = self._data_dir.next_session(identity)
         self._last_old_index = replica.journal.last[0]
@@ -186,6 +188,7 @@ class Node:
             clock=self.clock,
             submit=self.proposals.submit,
             supervisor=self.supervisor,
+            lost_after_max_ms=self.settings.lost_after_max_ms,
         )
 
     def _build_slices(self, journal: SliceJournal) -> SliceRunner:
@@ -229,6 +232,7 @@ class Node:
             OSError: the node cannot listen on its address.
         """
         await self.supervisor.start()
+        self._reconciler.inherit()
         self.slices.start()
         journal = self.driver.replica.journal
         if warning := two_voters_warning(self.status.seats):
@@ -394,7 +398,8 @@ class Node:
     # `NodeSessions` calls these methods. The protocol `SessionOwner` describes them.
 
     def describe(self) -> MemberInfo:
-        return member_info(self.settings, self._identity, self.membership.own.name, self.membership.own.role)
+        info = member_info(self.settings, self._identity, self.membership.own.name, self.membership.own.role)
+        return replace(info, place=self._place, machine=self._hardware)
 
     def session_opening(self, session: int) -> None:
         self._proposer.open(session)
@@ -413,8 +418,12 @@ class Node:
             except DataDirError as error:
                 log.warning("data_dir_not_retired", extra={"reason": str(error)})
 
-    async def session_lost(self) -> None:
-        await self.supervisor.kill_all("this node's session has ended")
+    def held_attempts(self) -> tuple[tuple[str, int], ...]:
+        return self._reconciler.held
+
+    async def session_lost(self, *, for_good: bool) -> None:
+        end = self.supervisor.kill_all if for_good else self.supervisor.end_unextended
+        await end("this node's session has ended")
 
     # The supervisor calls these methods.
 

@@ -6,6 +6,7 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -14,7 +15,7 @@ from peercron.clock import Clock
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.commands import Command
 from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptReady, AttemptStarted, Contend
-from peercron.core.limits import CALLS_PER_UNSTARTED
+from peercron.core.limits import CALLS_PER_UNSTARTED, LOST_AFTER_MS_MAX
 from peercron.core.model.jobs import Definition
 from peercron.core.model.params import variable
 from peercron.core.model.policies import Mode, OnDisconnect
@@ -23,6 +24,7 @@ from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.placement.shard_actions import does_work_of_slot
 from peercron.core.queries.capacity import is_repeatable_call, room_on
 from peercron.core.queries.incoming_payloads import event_variables, payload_of, with_payload
+from peercron.core.queries.member_names_and_sessions import has_open_session
 from peercron.core.queries.queue_item_runs import with_item
 from peercron.core.reasons import words
 from peercron.core.reconciler.attempts import (
@@ -35,10 +37,12 @@ from peercron.core.reconciler.attempts import (
     StartPrepared,
     Stop,
     decide,
+    has_ended,
 )
 from peercron.errors import ProposalError
 from peercron.execution import reasons
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, Executor
+from peercron.node.attempt_extensions import AttemptExtensions
 from peercron.node.flow_step_results import earlier_results, result_variables
 from peercron.node.proposals import Submit
 from peercron.node.state_machine import StateMachine
@@ -53,7 +57,9 @@ REPORT_PAUSE_S: Final = 0.2
 #: error, the node waits this long before it sends the report again.
 REFUSED_PAUSE_S: Final = 5.0
 #: These refusals mean that the attempt no longer belongs to this node. The node then stops reporting the attempt's end.
-DECIDED: Final = frozenset({Refusal.STALE_TOKEN, Refusal.STALE_SESSION, Refusal.NOT_FOUND})
+DECIDED: Final = frozenset({Refusal.STALE_TOKEN, Refusal.NOT_FOUND})
+#: A restarting node waits this long for the commit of its attempts' `lost_after`, and checks every RESTART_POLL_S.
+RESTART_WAIT_S, RESTART_POLL_S = 1.0, 0.02
 #: The node delays the report of an attempt's start by this time. If the attempt ends meanwhile, a single report covers
 #: both the start and the end.
 SHORT_S: Final = 0.25
@@ -83,6 +89,7 @@ class Reconciler:
         clock: monotonic time, for the lease.
         submit: submits a command, see `Proposals.submit`.
         supervisor: runs the attempts.
+        lost_after_max_ms: the largest `lost_after` that this node asks for.
     """
 
     def __init__(
@@ -96,12 +103,14 @@ class Reconciler:
         clock: Clock,
         submit: Submit,
         supervisor: Executor,
+        lost_after_max_ms: int = LOST_AFTER_MS_MAX,
     ) -> None:
         self._member_id, self._name, self._url, self._credential_of = member_id, name, url, credential_of
         self._machine, self._clock, self._submit, self._supervisor = machine, clock, submit, supervisor
         supervisor.on_ready = self._report_ready
-        #: (run id, token) of the attempts that were launched on this node. An attempt is removed when its process has
-        #: ended and the replicated state no longer lists it as live.
+        self._extensions = AttemptExtensions(machine, clock, submit, supervisor, lost_after_max_ms)
+        #: (run id, token) of the attempts that this or an earlier process of the node has launched. An attempt is
+        #: removed when its process has ended and the replicated state no longer lists it as live.
         self._launched: dict[tuple[str, int], None] = {}
         #: Instructions being carried out, so that none is carried out twice.
         self._in_progress: set[Instruction] = set()
@@ -114,19 +123,49 @@ class Reconciler:
         self._ends: list[AttemptFinished] = []
         self._ends_timer: asyncio.TimerHandle | None = None
         self._seen_index = -1
-        #: Number of this node's session when `after_turn` last found a changed state.
+        #: Number of this node's session at the last call of `after_turn`. 0: there was none yet.
         self._session = 0
         #: True: the node is shutting down and starts no more attempts.
         self.stopping = False
         #: Until when this node's lease allows it to start attempts, in monotonic seconds.
         self._may_start_until_s = float("-inf")
 
+    @property
+    def held(self) -> tuple[tuple[str, int], ...]:
+        """The attempts that a new session must adopt: running, being ended, or ended and still live in the state."""
+        return tuple(self._launched)
+
+    def inherit(self) -> None:
+        """Take on the attempts of earlier processes of this node. Call this once, when the supervisor has started."""
+        for key in self._supervisor.held():
+            self._launched[key] = None
+            self._extensions.add(key)
+
+    async def prepare_restart(self) -> None:
+        """Start no more attempts, and raise the `lost_after` of the running ones so that they outlive a restart.
+
+        Waits at most RESTART_WAIT_S for the commits. An attempt without one keeps the value that it has.
+        """
+        self.stopping = self._extensions.restarts = True
+        with suppress(TimeoutError):
+            async with asyncio.timeout(RESTART_WAIT_S):
+                while self._extensions.lacking():
+                    for run_id, token in tuple(self._starts):
+                        self._report_start_now(run_id, token)
+                    self._extensions.ask(at_once=True)
+                    await asyncio.sleep(RESTART_POLL_S)
+        self._extensions.pass_on()
+
     def after_turn(self, session: int) -> None:
         """Start and stop attempts if the state has changed. Called after each turn of the consensus loop."""
         state = self._machine.state
+        self._session = session
+        if not self._lacks_session():
+            self._extensions.ask()
         if state.index == self._seen_index:
             return
-        self._seen_index, self._session = state.index, session
+        self._seen_index = state.index
+        self._extensions.pass_on()
         self._forget_ended()
         for instruction in decide(state, self._member_id, session, self._launched.keys()):
             self._carry_out(instruction)
@@ -148,6 +187,7 @@ class Reconciler:
         this node can take no more attempts; see SHORT_WITHOUT_ROOM_S.
         """
         state, command = self._machine.state, AttemptStarted(run_id, token, started_ms)
+        self._extensions.started((run_id, token))
         if state.level < DETAILS_LEVEL:
             self._background(self._report_start(command))
             return
@@ -196,6 +236,7 @@ class Reconciler:
             await asyncio.wait(self._tasks, timeout=seconds)
 
     def close(self) -> None:
+        self._extensions.close()
         for task in self._tasks:
             task.cancel()
         for _, timer in self._starts.values():
@@ -219,6 +260,7 @@ class Reconciler:
             case Start(run, attempt):
                 self._launched[run.id, attempt.token] = None
                 self._supervisor.launch(self.spec(instruction))
+                self._extensions.add((run.id, attempt.token))
                 log.info("attempt_started", extra=_log_fields(run, attempt))
             case Stop(run_id, token, reason):
                 if (run_id, token) in self._supervisor.running and self._claim(instruction):
@@ -226,7 +268,7 @@ class Reconciler:
             case ReportStart(run_id, token):
                 if self._claim(instruction):
                     started = AttemptStarted(run_id, token, self._machine.state.now_ms)
-                    self._background(self._report_once(started), instruction)
+                    self._background(self._report_once(self._with_first_value(started)), instruction)
             case ReportReady(run_id, token):
                 if (run_id, token) in self._supervisor.ready and self._claim(instruction):
                     self._background(self._report_once(AttemptReady(run_id, token)), instruction)
@@ -248,11 +290,15 @@ class Reconciler:
         self._in_progress.add(instruction)
         return True
 
+    def _with_first_value(self, started: AttemptStarted) -> AttemptStarted:
+        return replace(started, lost_after_ms=self._extensions.first_value_ms((started.run_id, started.token)))
+
     def _forget_ended(self) -> None:
-        held = self._machine.state.live_attempts.get(self._member_id, {})
-        for run_id, token in list(self._launched):
-            if held.get(run_id) != token and (run_id, token) not in self._supervisor.running:
-                del self._launched[run_id, token]
+        for key in list(self._launched):
+            if key not in self._supervisor.running and has_ended(self._machine.state, self._member_id, *key):
+                del self._launched[key]
+                self._extensions.remove(key)
+                self._supervisor.forget(*key)
         self._in_progress = {
             i for i in self._in_progress if not isinstance(i, Stop) or (i.run_id, i.token) in self._launched
         }
@@ -316,7 +362,8 @@ class Reconciler:
     async def _report_start(self, command: AttemptStarted) -> None:
         """Report a start again and again, until the state has it or the attempt is over."""
         while self._is_unstarted(command.run_id, command.token):
-            await self._report_once(command)
+            if not self._lacks_session():
+                await self._report_once(self._with_first_value(command))
             if self._is_unstarted(command.run_id, command.token):
                 await asyncio.sleep(REPORT_PAUSE_S)
 
@@ -337,6 +384,9 @@ class Reconciler:
 
     async def _report_end(self, command: AttemptFinished) -> None:
         while True:
+            if self._lacks_session():
+                await asyncio.sleep(REPORT_PAUSE_S)
+                continue
             try:
                 verdict = await self._submit(command, REPORT_TIMEOUT_S)
             except ProposalError as error:
@@ -349,8 +399,15 @@ class Reconciler:
                 if not isinstance(verdict, Refused) or verdict.code in DECIDED:
                     log.info("attempt_finished", extra={"run": command.run_id, "outcome": str(command.outcome)})
                     return
+                if verdict.code is Refusal.STALE_SESSION:  # the next session adopts the attempt, and reports its end
+                    await asyncio.sleep(REPORT_PAUSE_S)
+                    continue
                 log.error("attempt_end_refused", extra={"run": command.run_id, "reason": words(verdict.detail)})
                 await asyncio.sleep(REFUSED_PAUSE_S)
+
+    def _lacks_session(self) -> bool:
+        """Return whether the cluster would refuse each report now, because this node's session is not open."""
+        return bool(self._session) and not has_open_session(self._machine.state, self._member_id, self._session)
 
     def _background(self, work: Coroutine[Any, Any, None], instruction: Instruction | None = None) -> None:
         task = asyncio.get_running_loop().create_task(work)

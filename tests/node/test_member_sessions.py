@@ -41,11 +41,14 @@ class Boot:
         #: How many of the next proposals get no answer.
         self.unanswered = 0
         self.barriers = 0
+        self.held: tuple[tuple[str, int], ...] = ()
+        #: `for_good` of each call of `session_lost`.
+        self.losses: list[bool] = []
         self.leases: list[tuple[float, float]] = []
         clock: Any = SimpleNamespace(monotonic=lambda: float(next(self.readings)), wall_ms=lambda: 0)
         data_dir: Any = SimpleNamespace(next_session=self.next_session)
         machine: Any = SimpleNamespace(state=self.state)
-        self.proposals: Any = SimpleNamespace(submit=self.submit, session_used=True)
+        self.proposals: Any = SimpleNamespace(submit=self.submit, submit_as_leader=self.submit, session_used=True)
         consensus: Any = driver("a")
         consensus.replica.kernel.leader = None
         consensus.read_barrier = self.read_barrier
@@ -74,8 +77,11 @@ class Boot:
     def session_refused(self, code: str, detail: str) -> None:
         self.refused.append(code)
 
-    async def session_lost(self) -> None:
-        return
+    def held_attempts(self) -> tuple[tuple[str, int], ...]:
+        return self.held
+
+    async def session_lost(self, *, for_good: bool) -> None:
+        self.losses.append(for_good)
 
     async def read_barrier(self, _: float) -> None:
         self.barriers += 1

@@ -215,11 +215,18 @@ async def test_the_lease_of_the_session_limits_attempts_and_starts() -> None:
     turns: list[bool] = []
 
     async def kill_all(reason: str) -> None:
-        killed.append(reason)
+        killed.append("all")
+
+    async def end_unextended(reason: str) -> None:
+        killed.append("unextended")
 
     node: Any = SimpleNamespace(
         settings=load({"peers": "127.0.0.1:1", "self": "127.0.0.1:1"}, {}),
-        supervisor=SimpleNamespace(set_lease=lambda *lease: leases.append(("attempts", *lease)), kill_all=kill_all),
+        supervisor=SimpleNamespace(
+            set_lease=lambda *lease: leases.append(("attempts", *lease)),
+            kill_all=kill_all,
+            end_unextended=end_unextended,
+        ),
         _reconciler=SimpleNamespace(extend_lease=lambda *lease: leases.append(("starts", *lease))),
         driver=SimpleNamespace(schedule_turn=lambda: turns.append(True)),
     )
@@ -227,8 +234,9 @@ async def test_the_lease_of_the_session_limits_attempts_and_starts() -> None:
     assert leases == [("attempts", 5.0, 6.0), ("starts", 5.0, node.settings.timers.renew_ms / 1_000)]
     assert turns == [True], "attempts that waited for the lease start at once"
     assert killed == []
-    await Node.session_lost(node)
-    assert killed == ["this node's session has ended"]
+    await Node.session_lost(node, for_good=False)
+    await Node.session_lost(node, for_good=True)
+    assert killed == ["unextended", "all"]
 
 
 async def test_a_node_listens_at_a_further_address_on_the_same_port() -> None:

@@ -49,6 +49,8 @@ class Stage:
         self.released: list[tuple[str, int]] = []
         self.launched: list[tuple[str, int]] = []
         self.stopped: list[tuple[str, int, str]] = []
+        self.extended: list[tuple[str, int, float]] = []
+        self.forgotten: list[tuple[str, int]] = []
         #: The answers with which the cluster refuses the next reports. The last one in the list is used first.
         self.refusals: list[Refused] = []
         supervisor: Any = SimpleNamespace(
@@ -56,6 +58,9 @@ class Stage:
             launch=self.launch,
             stop=lambda *order: self.stopped.append(order),
             ready=self.ready,
+            held=lambda: list(self.running),
+            extend=lambda *order: self.extended.append(order),
+            forget=lambda *key: self.forgotten.append(key),
             release=lambda *key: self.released.append(key),
         )
         self.supervisor = supervisor

@@ -64,7 +64,7 @@ class Stage:
             data_dir=unused,
             machine=machine,
             driver=consensus,
-            proposals=unused,
+            proposals=SimpleNamespace(submit_as_leader=unused),
             timers=TIMERS,
             clock=clock or SystemClock(),
         )

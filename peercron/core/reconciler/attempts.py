@@ -89,7 +89,8 @@ def decide(
     """Return the instructions for this member: first for its attempts, then for runs in mode contend.
 
     `running` has the (run id, token) of every attempt that this process has taken on and whose end is not in the state
-    yet. Include ended attempts whose report is still on its way, or they would be started twice.
+    yet. Include ended attempts whose report is still on its way, and those of an earlier process of the node, or they
+    would be started twice.
     """
     held = _held(state, member_id, session)
     instructions: list[Instruction] = []
@@ -97,7 +98,10 @@ def decide(
         instruction = _next_instruction(state, state.runs[run_id], token, (run_id, token) in running)
         if instruction is not None:
             instructions.append(instruction)
-    superseded = [(run_id, token) for run_id, token in running if held.get(run_id) != token]
+    if has_open_session(state, member_id, session):
+        superseded = [(run_id, token) for run_id, token in running if held.get(run_id) != token]
+    else:  # the next session will adopt the attempts that are still live
+        superseded = [key for key in running if has_ended(state, member_id, *key)]
     return [
         *instructions,
         *(Stop(run_id, token, SUPERSEDED) for run_id, token in superseded),
@@ -105,9 +109,21 @@ def decide(
     ]
 
 
+def has_ended(state: ClusterState, member_id: str, run_id: str, token: int) -> bool:
+    """Return whether the state knows that this attempt of the member is over.
+
+    After a restart, the state may be older than the attempt. A token is the index of the command that granted it.
+    """
+    return token <= state.index and state.live_attempts.get(member_id, {}).get(run_id) != token
+
+
 def _held(state: ClusterState, member_id: str, session: int) -> dict[str, int]:
     """Return the tokens of this session's live attempts, keyed by run id. Return {} if the session is not open."""
-    return state.live_attempts.get(member_id, {}) if has_open_session(state, member_id, session) else {}
+    if not has_open_session(state, member_id, session):
+        return {}
+    # An attempt of an earlier session may run on another host, of which this one is a clone.
+    live = state.live_attempts.get(member_id, {})
+    return {run_id: token for run_id, token in live.items() if state.runs[run_id].attempts[-1].session == session}
 
 
 def _contests_of(state: ClusterState, member_id: str, session: int) -> list[str]:

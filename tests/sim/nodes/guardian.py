@@ -78,6 +78,7 @@ class Attempt:
         self.order, self.ran, self.duration_s, self.code, self.term_s = order, ran, duration_s, code, term_s
         self.key = order["key"]
         self.held = bool(order["held"])
+        self.lost_after_s: float = order.get("lost_after_s", 0.0)
         self.kill_at = math.inf
         self.end_s = math.inf
         self.timeout_at = math.inf
@@ -120,6 +121,11 @@ class Guardian:
                     self._end(self.attempts[order["key"]], "cancelled", order["reason"])
             case "end_all":
                 self._end_all(order["reason"], keep=True)
+            case "extend":
+                if attempt := self.attempts.get(order["key"]):
+                    attempt.lost_after_s = max(attempt.lost_after_s, order["lost_after_s"])
+            case "end_unextended":
+                self._end_all(order["reason"], keep=True, extended=False)
             case "close":
                 self._leaving = True
                 self._end_all(order["reason"], keep=False, grace_s=order["grace_s"])
@@ -202,9 +208,9 @@ class Guardian:
             attempt.end_s = now if attempt.held else now + attempt.term_s
         attempt.kill_at = min(attempt.kill_at, kill_at, now + attempt.order["grace_s"])
 
-    def _end_all(self, reason: str, *, keep: bool, grace_s: float = math.inf) -> None:
+    def _end_all(self, reason: str, *, keep: bool, extended: bool = True, grace_s: float = math.inf) -> None:
         for attempt in self.attempts.values():
-            if not (keep and attempt.order["keep"]):
+            if not (keep and attempt.order["keep"]) and (extended or not attempt.lost_after_s):
                 self._end(attempt, "lost", reason, kill_at=self.now + grace_s)
 
     def _keep_time(self) -> None:
@@ -232,12 +238,14 @@ class Guardian:
         """Return when the attempt gets (SIGTERM, SIGKILL).
 
         An attempt with its own deadline ends at this deadline. An attempt with `keep` may outlive the lease of its
-        node. All others end with the lease.
+        node. All others end `lost_after` after the lease.
         """
         if attempt.order["until"]:
             stop_at, kill_at = attempt.order["until"]
             return stop_at, kill_at
-        return (math.inf, math.inf) if attempt.order["keep"] else (self._stop_at, self._kill_at)
+        if attempt.order["keep"]:
+            return math.inf, math.inf
+        return self._stop_at + attempt.lost_after_s, self._kill_at + attempt.lost_after_s
 
     def _wake(self, when_s: float) -> None:
         if when_s < self._watch_s or self._watch_s <= self._time.now_s:

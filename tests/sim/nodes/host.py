@@ -112,8 +112,9 @@ class BootDisk:
 class SimDataDir(DataDir):
     """A node's data directory on the simulated disk."""
 
-    def __init__(self, disk: Disk, rng: random.Random, place: str) -> None:
-        self.path, self._disk, self._rng, self._own_place = Path("/"), disk, rng, place
+    def __init__(self, disk: Disk, rng: random.Random, host: Host) -> None:
+        self.path, self._disk, self._rng = Path("/"), disk, rng
+        self._own_place, self._own_machine = host.place, host.name
 
     def close(self) -> None:
         """Do nothing, because no resource is open."""
@@ -127,6 +128,9 @@ class SimDataDir(DataDir):
 
     def _place(self) -> str:
         return self._own_place
+
+    def _machine(self) -> str:
+        return self._own_machine
 
     def _random_below(self, limit: int) -> int:
         return self._rng.randrange(limit)
@@ -155,7 +159,7 @@ class SimDependencies(NodeDependencies):
 
     def data_dir(self) -> DataDir:
         host = self._process.host
-        return SimDataDir(BootDisk(self._process), random.Random(f"{host.name} {host.boots}"), host.place)
+        return SimDataDir(BootDisk(self._process), random.Random(f"{host.name} {host.boots}"), host)
 
     def credential_key(self, data_dir: DataDir) -> bytes:
         return b"simulated"  # without HTTP, nothing checks this key

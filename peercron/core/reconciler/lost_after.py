@@ -1,0 +1,59 @@
+"""Chooses the `lost_after` that a node asks for: how long a started attempt outlives the node's session.
+
+A large value saves the attempt's work in an outage. It also delays the failover if the host is gone for good.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Definition
+from peercron.core.model.policies import Guarantee, Mode
+from peercron.core.model.runs import AttemptState, Run
+from peercron.core.queries.disconnected_attempts import LOST_AFTER_LEVEL
+
+#: An attempt gets each of these values from that age on. So the delay never exceeds the work at stake.
+STEPS_MS: Final = (10_000, 30_000, 120_000, 300_000)
+#: For a run that no other node can take, and that holds nothing for which other jobs wait.
+ONE_NODE_MS: Final = 24 * 3_600_000
+#: For `at_most_once`: the run would not start again, so losing it early gains nothing.
+AT_MOST_ONCE_MS: Final = 300_000
+#: A run that has lost this many started attempts may overload its host at once. So it begins with AFTER_LOSSES_MS.
+LOSSES: Final = 2
+AFTER_LOSSES_MS: Final = 30_000
+#: The least value while the node restarts.
+RESTART_MS: Final = 60_000
+
+
+def wanted_lost_after_ms(state: ClusterState, run: Run, age_ms: int, *, restarts: bool = False) -> int:
+    """Return the value for the run's live attempt, which started `age_ms` ago. `restarts`: its node is restarting."""
+    definition = run.definition
+    assert definition is not None, "a run has a definition from its first attempt on"
+    if state.level < LOST_AFTER_LEVEL or definition.mode is Mode.SLICE:
+        return 0
+    if definition.lost_after_ms is not None:
+        wanted_ms = definition.lost_after_ms
+    elif definition.mode is Mode.STANDBY:
+        wanted_ms = 0  # the purpose of this mode is a quick takeover
+    else:
+        wanted_ms = max(_by_work_at_stake(state, run, definition, age_ms), RESTART_MS if restarts else 0)
+    return min(wanted_ms, definition.timeout_ms + definition.kill_grace_ms) if definition.timeout_ms else wanted_ms
+
+
+def _by_work_at_stake(state: ClusterState, run: Run, definition: Definition, age_ms: int) -> int:
+    if _has_one_node(state, run, definition):
+        return ONE_NODE_MS
+    if definition.guarantee is Guarantee.AT_MOST_ONCE:
+        return AT_MOST_ONCE_MS
+    losses = sum(each.state is AttemptState.LOST and each.started_ms is not None for each in run.attempts)
+    return max([AFTER_LOSSES_MS if losses >= LOSSES else 0, *(step_ms for step_ms in STEPS_MS if step_ms <= age_ms)])
+
+
+def _has_one_node(state: ClusterState, run: Run, definition: Definition) -> bool:
+    """Return whether only the attempt's own node waits for it, and whether a reboot of that node would be noticed."""
+    job = state.jobs.get(run.job_uid)
+    if len(definition.nodes) != 1 or (job is not None and job.definition.nodes != definition.nodes):
+        return False
+    holds = definition.lock or definition.pool or run.delivery or run.parent
+    return not holds and bool(state.members[run.attempts[-1].member].info.machine)
