@@ -26,17 +26,18 @@ from peercron.core.queries.runs import find_run
 from tests.core.builders import internal_error
 from tests.core.invariants import History
 from tests.core.random_commands import some_command
+from tests.core.random_long_runs import some_command_with_long_runs
 from tests.core.state_digest import digest
 
 STEPS = 400
 
 
-def first_violation(dice: Random, steps: int = STEPS) -> str:
+def first_violation(dice: Random, steps: int = STEPS, some: Callable[..., Any] = some_command) -> str:
     """Apply random commands to an empty cluster. Return the first violation, or an empty text."""
     state, history, now_ms = ClusterState(), History(), 1_000_000
     for step in range(steps):
         now_ms += dice.choice((0, 0, 1, 400, 1_000, 5_000, 5_000, dice.choice((1, 4_000_000))))
-        command = some_command(dice, state)
+        command = some(dice, state)
         verdict = apply(state, command, now_ms)
         problems = history.violations(state, command)
         if error := internal_error(state, verdict):
@@ -49,6 +50,11 @@ def first_violation(dice: Random, steps: int = STEPS) -> str:
 @pytest.mark.parametrize("seed", range(12))
 def test_random_commands_keep_the_invariants(seed: int) -> None:
     assert first_violation(Random(seed)) == ""
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_attempts_that_outlive_their_sessions_keep_the_invariants(seed: int) -> None:
+    assert first_violation(Random(seed), some=some_command_with_long_runs) == ""
 
 
 @settings(max_examples=25)
@@ -81,7 +87,7 @@ def test_a_refusal_changes_nothing(seed: int) -> None:
         now_ms += dice.choice((0, 1, 1_000))
         before = copy.copy(state)
         tables = copy.deepcopy(state)
-        verdict = apply(state, some_command(dice, state), now_ms)
+        verdict = apply(state, some_command_with_long_runs(dice, state), now_ms)
         # A result that comes too late is refused, but leaves a note in its attempt.
         if isinstance(verdict, Refused) and verdict.code is not Refusal.STALE_TOKEN:
             tables.index, tables.now_ms = state.index, state.now_ms

@@ -390,10 +390,10 @@ async def test_a_node_pauses_before_it_tries_again_to_open_a_session(
     tries: list[object] = []
 
     def count(method: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
-        async def counted(*given: Any) -> Any:
+        async def counted(*given: Any, **named: Any) -> Any:
             tries.append(given)
             await asyncio.sleep(0)
-            return await method(*given)
+            return await method(*given, **named)
 
         return counted
 

@@ -82,8 +82,10 @@ def test_the_run_of_a_killed_node_continues_elsewhere_when_its_lease_is_over() -
 
 def test_a_run_that_may_start_only_once_is_not_repeated() -> None:
     quiet = QuietCluster()
-    begin(quiet, work(20, guarantee=Guarantee.AT_MOST_ONCE)).kill()
-    quiet.run(20)
+    begin(quiet, work(20, guarantee=Guarantee.AT_MOST_ONCE)).kill(power=True)
+    quiet.run(300)
+    assert attempts(quiet) == ["started"], "the node may still come back with the result"
+    quiet.run(30)
     assert (str(run(quiet).state), attempts(quiet)) == ("lost", ["lost"])
 
 

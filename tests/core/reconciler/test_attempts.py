@@ -95,10 +95,10 @@ def test_the_attempt_with_the_older_token_is_stopped_and_the_newer_one_started()
     assert instructions(state, old, session=2)[1] == Stop(*old, SUPERSEDED)
 
 
-def test_attempts_are_stopped_if_the_session_of_the_node_is_not_open() -> None:
+def test_a_node_without_a_session_stops_an_attempt_once_it_is_lost() -> None:
     state = running()
     running_here = key(state)
-    assert instructions(state, running_here, session=2) == [Stop(*running_here, SUPERSEDED)]
+    assert instructions(state, running_here, session=2) == [], "that session will adopt it"
     done(state, ExpireSession("id-a", 1))
     assert instructions(state, running_here) == [Stop(*running_here, SUPERSEDED)]
     assert decide(state, "id-nobody", 1, ()) == []

@@ -1,0 +1,278 @@
+"""An attempt with a `lost_after` outlives its session, with all that it holds, until it is adopted or lost."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from peercron.core.apply import apply
+from peercron.core.apply.raft_configuration import configure
+from peercron.core.cluster_state import ClusterState
+from peercron.core.command_result import Refusal
+from peercron.core.commands.members import ConfirmDown, DrainMember, ExpireSession, OpenSession, StopSession
+from peercron.core.commands.message_queues import PutItem, PutQueue, TakeItem
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import CancelRun, ExpireAttempt, ExtendAttempt, RunJob
+from peercron.core.limits import LOST_AFTER_MS_MAX
+from peercron.core.model.event_log import EventLog
+from peercron.core.model.members import Configuration, Seat
+from peercron.core.model.policies import Concurrency, Guarantee, Mode
+from peercron.core.model.runs import AttemptState, Run, RunState
+from peercron.core.model.triggers import ManualTrigger
+from peercron.core.planner.planner import Planner
+from peercron.core.queries.disconnected_attempts import all_disconnected, is_disconnected, moves_at_ms
+from peercron.core.reasons import code_of
+from peercron.core.reconciler.attempts import Stop, decide
+from tests.core.builders import (
+    NOW,
+    attempt_of,
+    done,
+    finished,
+    info,
+    node_of,
+    only_run,
+    place,
+    put,
+    refused,
+    run_row,
+    started,
+)
+from tests.core.invariants import History
+
+HOST = info("a", place="boot 1", machine="iron")
+REBOOTED = replace(HOST, place="boot 2")
+CLONE = replace(HOST, place="boot 9", machine="other iron")
+VALUE_MS = 30_000
+
+
+def two_nodes() -> ClusterState:
+    """Return a cluster in which only node a gets work, until `start_on_a`."""
+    state = ClusterState(event_log=EventLog(0))
+    done(state, OpenSession(info("b"), 1))
+    done(state, OpenSession(HOST, 1))
+    done(state, DrainMember("id-b"))
+    return state
+
+
+def start_on_a(state: ClusterState, lost_after_ms: int = VALUE_MS) -> Run:
+    run = only_run(state)
+    done(state, replace(started(run), lost_after_ms=lost_after_ms))
+    done(state, DrainMember("id-b", False))
+    return only_run(state)
+
+
+def running(lost_after_ms: int = VALUE_MS, **keys: object) -> tuple[ClusterState, Run]:
+    state = two_nodes()
+    done(state, SetPool("db", 1))
+    put(state, **keys)
+    done(state, RunJob("default/job"))
+    return state, start_on_a(state, lost_after_ms)
+
+
+def disconnected(**keys: object) -> tuple[ClusterState, Run]:
+    state, run = running(**keys)
+    done(state, ExpireSession("id-a", 1))
+    return state, run
+
+
+def key(run: Run) -> tuple[str, int]:
+    return run.id, attempt_of(run).token
+
+
+def states(state: ClusterState, run: Run) -> list[str]:
+    assert History().violations(state, RunJob("")) == []
+    return [attempt.state.value for attempt in run_row(state, run.id).attempts]
+
+
+def events(state: ClusterState) -> list[str]:
+    return [event.what for event in state.event_log.last(99) if event.what in ("disconnected", "adopted")]
+
+
+def test_an_attempt_without_a_value_moves_when_its_session_ends() -> None:
+    state, run = running(0)
+    done(state, ExpireSession("id-a", 1))
+    assert (states(state, run), node_of(state, only_run(state)), events(state)) == (["lost", "assigned"], "b", [])
+
+
+def test_an_attempt_with_a_value_is_disconnected_when_its_session_ends() -> None:
+    state, run = disconnected()
+    assert (states(state, run), events(state)) == (["started"], ["disconnected"])
+    assert all_disconnected(state) == [(run, attempt_of(run))]
+    assert moves_at_ms(state, attempt_of(run), 1_500) == NOW + 1_500 + VALUE_MS
+
+
+def test_a_value_only_grows_and_has_a_limit() -> None:
+    state, run = running()
+    asked_ms = (60_000, 10_000, -1, LOST_AFTER_MS_MAX + 1)
+    assert [done(state, ExtendAttempt(*key(run), ms)).value for ms in asked_ms] == [*[60_000] * 3, LOST_AFTER_MS_MAX]
+    assert refused(state, ExtendAttempt(run.id, 1, 60_000)) is Refusal.STALE_TOKEN
+
+
+def test_an_attempt_that_has_not_started_gets_no_value() -> None:
+    state = two_nodes()
+    put(state)
+    done(state, RunJob("default/job"))
+    assert refused(state, ExtendAttempt(*key(only_run(state)), 10_000)) is Refusal.NOT_READY
+
+
+def test_the_value_is_frozen_while_the_attempt_is_disconnected() -> None:
+    state, run = disconnected()
+    assert refused(state, ExtendAttempt(*key(run), 60_000)) is Refusal.STALE_SESSION
+    done(state, OpenSession(CLONE, 2))
+    assert refused(state, ExtendAttempt(*key(run), 60_000)) is Refusal.STALE_SESSION
+    done(state, replace(started(run), lost_after_ms=60_000))
+    assert attempt_of(only_run(state)).lost_after_ms == VALUE_MS
+
+
+def test_the_expiry_moves_the_run() -> None:
+    state, run = disconnected()
+    done(state, ExpireAttempt(*key(run), 1))
+    assert states(state, run) == ["lost", "assigned"]
+    assert code_of(only_run(state).attempts[0].reason) == "lost_after_over"
+
+
+@pytest.mark.parametrize("has_expired", [True, False])
+def test_a_new_session_adopts_what_it_lists(has_expired: bool) -> None:
+    state, run = disconnected() if has_expired else running()
+    done(state, OpenSession(HOST, 2, (key(run), key(run), ("1/1", 7))))
+    assert not is_disconnected(state, attempt_of(only_run(state)))
+    assert events(state) == ["disconnected", "adopted"][not has_expired :]
+    assert decide(state, "id-a", 2, [key(run)]) == []
+    done(state, finished(run))
+    assert states(state, run) == ["succeeded"]
+
+
+def test_a_member_cannot_adopt_the_attempt_of_another() -> None:
+    state, run = disconnected()
+    done(state, OpenSession(info("b"), 2, (key(run),)))
+    assert attempt_of(only_run(state)) == attempt_of(run)
+
+
+def test_an_expiry_counts_only_for_the_session_that_the_leader_has_timed() -> None:
+    state, run = running()
+    assert refused(state, ExpireAttempt(*key(run), 1)) is Refusal.STALE_PLAN
+    done(state, OpenSession(HOST, 2, (key(run),)))
+    assert refused(state, ExpireAttempt(*key(run), 1)) is Refusal.STALE_PLAN
+    done(state, ExpireSession("id-a", 2))
+    assert refused(state, ExpireAttempt(*key(run), 1)) is Refusal.STALE_PLAN
+    done(state, ExpireAttempt(*key(run), 2))
+
+
+@pytest.mark.parametrize("host", [HOST, REBOOTED, replace(HOST, machine="")], ids=["same", "reboot", "same place"])
+def test_a_new_session_on_the_same_host_loses_what_it_does_not_list(host) -> None:
+    state, run = disconnected()
+    done(state, OpenSession(host, 2))
+    assert states(state, run) == ["lost", "assigned"]
+
+
+def test_a_clone_proves_no_death_and_starts_nothing_also_in_its_second_session() -> None:
+    state, run = running()
+    for session in (2, 3):
+        done(state, OpenSession(CLONE, session))
+        assert (states(state, run), decide(state, "id-a", session, [])) == (["started"], [])
+    assert events(state) == ["disconnected"]
+    done(state, ExpireAttempt(*key(run), 1))
+
+
+def test_two_unknown_hosts_are_not_the_same_host() -> None:
+    state, run = running()
+    unknown = replace(HOST, place="", machine="")
+    done(state, OpenSession(unknown, 1))
+    done(state, OpenSession(unknown, 2))
+    assert states(state, run) == ["started"]
+
+
+def test_a_node_without_a_session_stops_only_what_the_log_has_ended() -> None:
+    state, run = disconnected()
+    newer_than_the_state = ("1/1", state.index + 100)
+    assert decide(state, "id-a", 1, [key(run), newer_than_the_state]) == []
+    done(state, ConfirmDown("id-a"))
+    (stop,) = decide(state, "id-a", 1, [key(run), newer_than_the_state])
+    assert (type(stop), stop.token) == (Stop, attempt_of(run).token)
+
+
+def test_confirm_down_loses_only_disconnected_attempts() -> None:
+    state, run = running()
+    assert refused(state, ConfirmDown("id-a")) is Refusal.CONFLICT
+    assert refused(state, ConfirmDown("nobody")) is Refusal.NOT_FOUND
+    done(state, ExpireSession("id-a", 1))
+    assert [done(state, ConfirmDown("id-a")).value for _ in range(2)] == [1, 0]
+    assert states(state, run) == ["lost", "assigned"]
+
+
+@pytest.mark.parametrize("shared", [{"lock": "default/db"}, {"pool": "db"}], ids=["lock", "pool"])
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_lock_and_a_place_in_a_pool_last_until_the_expiry(shared: dict[str, str], is_removed: bool) -> None:
+    state, run = disconnected(guarantee=Guarantee.AT_MOST_ONCE, trigger=ManualTrigger(), **shared)
+    if is_removed:
+        configure(state, Configuration((Seat("id-b", "b", "b:7400"),)))
+    put(state, "other", trigger=ManualTrigger(), **shared)
+    done(state, RunJob("default/other"))
+    place(state)
+    assert (only_run(state, "other").state, "id-a" in state.members) == (RunState.QUEUED, True)
+    done(state, ExpireAttempt(*key(run), 1))
+    assert ("id-a" in state.members) != is_removed
+    state.now_ms += 10_000  # past the lock delay
+    planner = Planner(state)
+    for _ in range(3):
+        for command in planner.plan(state.now_ms):
+            planner.settle(command, apply(state, command, state.now_ms))
+    assert node_of(state, only_run(state, "other")) == "b"
+
+
+def test_a_delivery_lasts_until_the_expiry() -> None:
+    state = two_nodes()
+    done(state, PutQueue("default", "mail", 5_000, 3))
+    job = put(state, trigger=ManualTrigger(), queue="default/mail", concurrency=Concurrency(1))
+    done(state, PutItem("default", "mail", b"1"))
+    done(state, TakeItem(job.uid))
+    run = start_on_a(state)
+    done(state, ExpireSession("id-a", 1))
+    assert (list(state.deliveries), states(state, run)) == ([run.delivery], ["started"])
+
+
+def test_a_successor_with_the_name_of_a_removed_member_is_told_what_it_waits_for() -> None:
+    state, _ = disconnected()
+    configure(state, Configuration((Seat("id-b", "b", "b:7400"), Seat("new", "a", "a:7400"))))
+    successor = OpenSession(info("a", id="new"), 1)
+    assert code_of(apply(state, successor, NOW).detail) == "member_name_disconnected"
+    done(state, ConfirmDown("id-a"))
+    done(state, successor)
+
+
+@pytest.mark.parametrize("returns", [True, False])
+def test_a_cancel_takes_effect_on_return_or_expiry(returns: bool) -> None:
+    state, run = disconnected()
+    assert done(state, CancelRun(run.id)).value == "running"
+    if returns:
+        done(state, OpenSession(HOST, 2, (key(run),)))
+        assert [type(each) for each in decide(state, "id-a", 2, [key(run)])] == [Stop]
+    done(state, finished(run, AttemptState.CANCELLED) if returns else ExpireAttempt(*key(run), 1))
+    assert run_row(state, run.id).state is RunState.CANCELLED
+
+
+def test_a_parallel_run_waits_for_its_disconnected_shard() -> None:
+    state = two_nodes()
+    done(state, DrainMember("id-b", False))
+    put(state, mode=Mode.PARALLEL, trigger=ManualTrigger())
+    done(state, RunJob("default/job"))
+    place(state)
+    parent = only_run(state)
+    on_a, on_b = (state.runs[next(iter(state.live_attempts[member]))] for member in ("id-a", "id-b"))
+    done(state, replace(started(on_a), lost_after_ms=VALUE_MS))
+    done(state, ExpireSession("id-a", 1))
+    done(state, finished(on_b))
+    done(state, OpenSession(HOST, 2, (key(on_a),)))
+    done(state, finished(on_a))
+    assert run_row(state, parent.id).state is RunState.SUCCEEDED
+
+
+def test_a_session_is_stopping_until_it_ends() -> None:
+    state, _ = running()
+    assert refused(state, StopSession("id-a", 2)) is Refusal.STALE_SESSION
+    done(state, StopSession("id-a", 1))
+    assert state.members["id-a"].stopping
+    done(state, ExpireSession("id-a", 1))
+    assert not state.members["id-a"].stopping
+    assert refused(state, StopSession("id-a", 1)) is Refusal.STALE_SESSION

@@ -1,0 +1,82 @@
+"""The `lost_after` that a node asks for."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import RunJob
+from peercron.core.model.policies import Guarantee, Mode
+from peercron.core.model.runs import AttemptState
+from peercron.core.reconciler.lost_after import wanted_lost_after_ms
+from tests.core.builders import HOUR, NOW, done, info, only_run, put
+
+ONCE = {"guarantee": Guarantee.AT_MOST_ONCE}
+PINNED = {"nodes": ("a",)}
+
+
+def running(machine: str = "iron", **keys: object) -> ClusterState:
+    state = ClusterState()
+    done(state, OpenSession(info("a"), 1))
+    done(state, OpenSession(info("a", machine=machine), 1))
+    done(state, SetPool("db", 1))
+    put(state, **keys)
+    done(state, RunJob("default/job"))
+    return state
+
+
+def wanted_s(state: ClusterState, age_s: float = 0, *, restarts: bool = False) -> float:
+    return wanted_lost_after_ms(state, only_run(state), round(age_s * 1000), restarts=restarts) / 1000
+
+
+def test_the_value_never_exceeds_the_work_at_stake() -> None:
+    ages_s = (-5, 0, 9.999, 10, 29.999, 30, 119, 120, 300, 1e6)
+    assert [wanted_s(running(), age_s) for age_s in ages_s] == [0, 0, 0, 10, 10, 30, 30, 120, 300, 300]
+
+
+@pytest.mark.parametrize(
+    ("keys", "young_s", "old_s", "restarting_s"),
+    [
+        ({}, 0, 300, 60),
+        ({"lost_after_ms": 0, **PINNED}, 0, 0, 0),
+        ({"lost_after_ms": 7_000, "mode": Mode.STANDBY}, 7, 7, 7),
+        ({"mode": Mode.STANDBY, **ONCE}, 0, 0, 0),
+        (PINNED | ONCE, 86_400, 86_400, 86_400),
+        (PINNED | {"lock": "default/db"}, 0, 300, 60),
+        (PINNED | {"pool": "db"}, 0, 300, 60),
+        (PINNED | {"machine": ""}, 0, 300, 60),
+        ({"nodes": ("a", "b")}, 0, 300, 60),
+        (ONCE, 300, 300, 300),
+        (ONCE | {"timeout_ms": 20_000, "kill_grace_ms": 5_000}, 25, 25, 25),
+    ],
+    ids=str,
+)
+def test_the_first_rule_that_fits_counts(keys: dict, young_s: int, old_s: int, restarting_s: int) -> None:
+    state = running(**keys)
+    assert (wanted_s(state), wanted_s(state, 3_600), wanted_s(state, restarts=True)) == (young_s, old_s, restarting_s)
+
+
+def test_mode_slice_and_older_levels_have_no_value() -> None:
+    state = running(lost_after_ms=HOUR)
+    run = only_run(state)
+    assert wanted_lost_after_ms(state, replace(run, definition=replace(run.definition, mode=Mode.SLICE)), HOUR) == 0
+    state.level = 3
+    assert wanted_s(state, 3_600) == 0
+
+
+def test_a_job_that_has_got_another_node_is_no_longer_pinned() -> None:
+    state = running(**PINNED)
+    put(state, nodes=("a", "b"))
+    assert wanted_s(state) == 0
+
+
+@pytest.mark.parametrize(("losses", "started_ms", "value_ms"), [(1, NOW, 0), (2, NOW, 30_000), (2, None, 0)])
+def test_a_run_that_has_lost_two_started_attempts_begins_higher(losses: int, started_ms: int, value_ms: int) -> None:
+    state = running()
+    run = only_run(state)
+    lost = replace(run.attempts[0], state=AttemptState.LOST, started_ms=started_ms)
+    assert wanted_lost_after_ms(state, replace(run, attempts=(*[lost] * losses, *run.attempts)), 0) == value_ms
