@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import time
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -10,9 +11,13 @@ from peercron.cli.completion import named
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
 from peercron.cli.output import Column, print_message, print_record, print_rows, short_duration
 from peercron.client.request_encoding import checked_name
+from peercron.errors import Refused
 
 if TYPE_CHECKING:
     from peercron.api.members import MemberList, MemberView
+
+#: Pause between two questions of `drain --wait`.
+DRAIN_POLL_S: Final = 0.5
 
 
 def _text(value: str | float | None, unit: str = "", *, signed: bool = False) -> str:
@@ -135,10 +140,11 @@ def transfer(name: str | None) -> None:
 
 @member.command()
 @named("name")
+@click.option("--wait", is_flag=True, help="Wait until the member has no active runs.")
 @common()
-def drain(name: str) -> None:
+def drain(name: str, wait: bool) -> None:
     """Start no new runs on a member. Its active runs continue. `undrain` allows new runs again."""
-    _change(options_of(), name, is_drained=True)
+    _change(options_of(), name, is_drained=True, wait=wait)
 
 
 @member.command()
@@ -149,12 +155,27 @@ def undrain(name: str) -> None:
     _change(options_of(), name, is_drained=False)
 
 
-def _change(options: Options, name: str, *, is_drained: bool) -> None:
+def _change(options: Options, name: str, *, is_drained: bool, wait: bool = False) -> None:
     from peercron.api import members as api
     from peercron.api.endpoint import NoQuery
 
     row = options.call(api.DRAIN if is_drained else api.UNDRAIN, NoQuery(), {"name": checked_name("member", name)})
-    if not options.for_people:
-        print_record(options, row, (), name="name")
     running, result = row.get("running"), "is drained and gets no new runs" if is_drained else "gets new runs again"
     print_message(options, f"{row['name']} {result}" + (f"; runs still active: {running}" if running else ""))
+    if wait and running:
+        row = _wait_until_idle(options, row)
+        print_message(options, f"{row['name']} has no active runs")
+    if not options.for_people:
+        print_record(options, row, (), name="name")
+
+
+def _wait_until_idle(options: Options, row: MemberView) -> MemberView:
+    """Return the row of a drained member when it has no live attempt. Raises Refused if its drain ends first."""
+    while row.get("running"):
+        time.sleep(DRAIN_POLL_S)  # noqa: TID251 - the command line has no event loop
+        listed: MemberList = options.get("/v1/members")
+        found = next((each for each in listed["members"] if each["id"] == row["id"]), None)
+        if found is None or not found.get("drained"):
+            raise Refused("conflict", f"the wait for {row['name']} has ended early: it was undrained or removed")
+        row = found
+    return row

@@ -87,6 +87,12 @@ FIELDS = (
         "Leave the cluster when SIGTERM or Ctrl-C stops this node. Set it on nodes that will not come back.",
         Kind.SWITCH, default=False,
     ),
+    Field(
+        "stop_wait", "DURATION",
+        "How long a node that is told to stop waits for its runs, before it ends them. It gets no new runs meanwhile. "
+        "A second SIGTERM or Ctrl-C ends the wait. Default: 1s.",
+        default="1s",
+    ),
     Field("dc", "NAME", "Data centre of this node, for the placement of jobs. Example: eu-1."),
     Field("tags", "K=V", "Tag of this node, for the placement of jobs; repeatable. Example: disk=ssd.", Kind.TABLE, {}),
     Field(

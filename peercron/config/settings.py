@@ -94,6 +94,8 @@ class Settings:
     runs_max: int = NODE_RUNS_MAX
     #: The largest `lost_after` that the node asks for.
     lost_after_max_ms: int = LOST_AFTER_MS_MAX
+    #: How long a stopping node waits for its attempts to end by themselves.
+    stop_wait_ms: int = 1_000
     #: How long the node remembers ended runs.
     keep_history_ms: int = KEEP_HISTORY_MS
     #: Largest size of the history of ended runs.
@@ -217,6 +219,7 @@ class _SettingsReader:
             self.wrong("first_token", "requires --secret-file, from which all nodes derive the same token")
         remove_dead_after_ms, runs_max, expect = self.remove_dead_after_ms(), self.runs_max(), self.expect()
         lost_after_max_ms = self.duration_ms("lost_after_max", 0)
+        stop_wait_ms = self.duration_ms("stop_wait", 0)
         keep_history_ms = self.duration_ms("keep_history", KEEP_HISTORY_MS_MIN)
         keep_output_ms = self.duration_ms("keep_output", KEEP_OUTPUT_MS_MIN)
         history_bytes_max = self.size("history_max", HISTORY_BYTES_MAX_MIN)
@@ -234,6 +237,7 @@ class _SettingsReader:
             remove_dead_after_ms=remove_dead_after_ms,
             runs_max=runs_max,
             lost_after_max_ms=lost_after_max_ms,
+            stop_wait_ms=stop_wait_ms,
             keep_history_ms=keep_history_ms,
             history_bytes_max=history_bytes_max,
             keep_output_ms=keep_output_ms,

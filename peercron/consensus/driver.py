@@ -84,6 +84,8 @@ class Driver:
         self.halt_reason: str | None = None
         self.halt_error: Exception | None = None
         self.connected: set[str] = set()
+        #: Connected peer -> when its last message arrived, in monotonic seconds.
+        self.heard_s: dict[str, float] = {}
         self.turns = 0
         self._loop = asyncio.get_running_loop()
         self._turn_scheduled = self._in_turn = False
@@ -150,6 +152,7 @@ class Driver:
     def peer_connected(self, peer: str) -> None:
         if self.halt_reason is None:
             self.connected.add(peer)
+            self.heard_s[peer] = self._clock.monotonic()
             self.replica.connected(peer, self._clock.monotonic())
             self._listener.connections_changed()
             self.schedule_turn()
@@ -157,6 +160,7 @@ class Driver:
     def peer_disconnected(self, peer: str) -> None:
         if self.halt_reason is None:
             self.connected.discard(peer)
+            self.heard_s.pop(peer, None)
             lost_leader = peer == self.replica.kernel.leader
             self.replica.disconnected(peer, self._clock.monotonic())
             self._listener.connections_changed()
@@ -165,8 +169,11 @@ class Driver:
     def peer_message(self, peer: str, message: Any) -> None:
         if self.halt_reason is not None:
             return
+        now_s = self._clock.monotonic()
+        if peer in self.heard_s:
+            self.heard_s[peer] = now_s
         try:
-            needs_turn = self.replica.receive(peer, message, self._clock.monotonic())
+            needs_turn = self.replica.receive(peer, message, now_s)
         except ProtocolError:
             raise
         except Exception as error:  # noqa: BLE001 - a wrong log is worse than a stopped node

@@ -92,6 +92,11 @@ class Signals(NamedTuple):
     stopping: asyncio.Event
     #: Set by SIGHUP.
     reloading: asyncio.Event
+    #: Set by the second SIGTERM or SIGINT.
+    hurrying: asyncio.Event
+
+    def stop(self) -> None:
+        (self.hurrying if self.stopping.is_set() else self.stopping).set()
 
 
 class RunningNode(NamedTuple):
@@ -115,9 +120,9 @@ async def run_node(settings: Settings) -> int:
     2: the settings are wrong, the cluster rejected the node, or its data directory is damaged or cannot be used. A
     service manager should not start the node again.
     """
-    received = Signals(stopping=asyncio.Event(), reloading=asyncio.Event())
+    received = Signals(stopping=asyncio.Event(), reloading=asyncio.Event(), hurrying=asyncio.Event())
     # SIGHUP comes from `systemctl reload`, or from a closed terminal. The signal must not end the node.
-    handlers = dict.fromkeys(STOP_SIGNALS, received.stopping.set) | {signal.SIGHUP: received.reloading.set}
+    handlers = dict.fromkeys(STOP_SIGNALS, received.stop) | {signal.SIGHUP: received.reloading.set}
     signals = SignalHandlers(handlers)
     raise_soft_limit()
     set_time_slice(SHORT_NS)
@@ -225,7 +230,8 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
         task.add_done_callback(log_failure)
     await _unless(received.stopping, _ended(node))
     failure = _failure(node, was_stopped=received.stopping.is_set())
-    reporter.stop()
+    node.hurry = received.hurrying
+    reporter.stop(settings.stop_wait_ms / 1000)
     log.info("node_stopping", extra={"node": api.name})
     for task in tasks:
         task.cancel()

@@ -20,6 +20,8 @@ READY_CHECKS_MAX: Final = 300
 STATUS_S: Final = 10.0
 #: Start timeout that the node requests from systemd. The default is too short to read a large log.
 LOAD_S: Final = 600
+#: Stop timeout that the node requests from systemd, on top of the time for which it waits for its runs.
+STOP_S: Final = 90
 
 
 def notify(state: str) -> None:
@@ -65,12 +67,17 @@ class SystemdReporter:
     def start(self) -> None:
         self._reporting = asyncio.get_running_loop().create_task(self._report())
 
-    def stop(self) -> None:
-        """Report that the node is stopping. Further calls have no effect."""
+    def stop(self, wait_s: float = 0.0) -> None:
+        """Report that the node is stopping, which also turns the watchdog off. Further calls have no effect.
+
+        `wait_s`: how long the node may wait for its runs. It may be longer than the unit's TimeoutStopSec.
+        """
         if self._reporting is not None:
             self._reporting.cancel()
             self._reporting = None
             notify("STOPPING=1\nSTATUS=ends its jobs")
+            if wait_s:
+                notify(f"EXTEND_TIMEOUT_USEC={round((wait_s + STOP_S) * 1e6)}")
 
     async def _report(self) -> None:
         # Count the checks instead of using a timeout. The event loop is blocked while the node reads its log, and a

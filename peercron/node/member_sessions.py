@@ -13,8 +13,8 @@ from peercron.config.timeouts import Timers
 from peercron.consensus.driver import Driver
 from peercron.consensus.member_leases import Session, SessionLease, SessionLeases
 from peercron.core.command_result import Done
-from peercron.core.commands.members import ExpireSession, OpenSession
-from peercron.core.feature_level import info_in_level, with_late_fields
+from peercron.core.commands.members import ExpireSession, OpenSession, StopSession
+from peercron.core.feature_level import SINCE, info_in_level, with_late_fields
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.queries.disconnected_attempts import LOST_AFTER_LEVEL
 from peercron.core.queries.member_names_and_sessions import has_open_session
@@ -30,6 +30,8 @@ log = logging.getLogger(__name__)
 OPEN_TIMEOUT_S: Final = 2.0
 OPEN_PAUSE_S: Final = 0.05
 EXPIRE_TIMEOUT_S: Final = 2.0
+#: How long a stopping node waits until its session is marked. After that, it goes on and repeats the request.
+MARK_TIMEOUT_S: Final = 0.5
 #: If the last confirmed renewal is older than this many renewal intervals, the node renews more often: once per
 #: heartbeat. Otherwise its lease could run out, because a leader with many due jobs is slow to confirm renewals.
 LATE_AFTER: Final = 1.5
@@ -115,6 +117,8 @@ class NodeSessions:
         self._needs_number = False
         #: True: this node is shutting down, and needs no further session.
         self._stops = False
+        #: True: this node is about to stop, so each of its sessions must be marked as stopping.
+        self._marks = False
         #: True: this node is sending its updated settings to the cluster.
         self._reporting = False
         # Data about the sessions of all nodes, while this node leads.
@@ -144,6 +148,8 @@ class NodeSessions:
             if not self.is_open:
                 await self._open()
             self._report_changes()
+            if self._marks:
+                self._background(self.mark_stopping())
             self._new_leader.clear()
             self._renew()
             # A new leader ignores renewals until it has committed an entry, so send the first renewals in quick
@@ -184,6 +190,16 @@ class NodeSessions:
         if self._attempt_expiry is not None:
             self._attempt_expiry.close()
         self.leader_sessions = self._attempt_expiry = None
+
+    async def mark_stopping(self) -> None:
+        """Tell the cluster to give this node no new runs. Waits at most MARK_TIMEOUT_S. Failures are only logged."""
+        self._marks, member = True, self.member
+        can_mark = self._leader is not None and self._machine.state.level >= SINCE[StopSession]
+        if can_mark and self.is_open and member is not None and not member.stopping:
+            try:
+                await self._proposals.submit(StopSession(self._member_id, member.session), MARK_TIMEOUT_S)
+            except ProposalError as error:
+                log.info("session_not_marked_yet", extra={"reason": str(error)})
 
     async def leave(self) -> None:
         """End this node's session, so that the cluster need not wait for its expiry. Failures are only logged."""

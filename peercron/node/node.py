@@ -48,14 +48,15 @@ from peercron.node.slice_mode.clock_check import ClockCheck
 from peercron.node.slice_mode.journal import SliceJournal
 from peercron.node.slice_mode.runner import SliceRunner
 from peercron.node.state_machine import StateMachine
+from peercron.node.suspect_members import SuspectMembers
 from peercron.node.unapplied_tokens import AccessTokens
 
 log = logging.getLogger(__name__)
 
 #: How long a stopping node waits for its attempts to end, beyond their grace period.
 STOP_S: Final = 5.0
-#: A stopping node waits up to SHORT_ATTEMPT_S for its attempts to end by themselves, and checks every POLL_S.
-SHORT_ATTEMPT_S, POLL_S = 1.0, 0.02
+#: How often a stopping node checks whether its attempts have ended by themselves.
+POLL_S: Final = 0.02
 #: Timeout for leaving the cluster.
 LEAVE_S: Final = 5.0
 #: Timeout for a learner that leaves the cluster. It is short, because a learner that stays a member does little harm.
@@ -110,6 +111,8 @@ class Node:
         #: log entry from a newer release. A restart would halt at the same entry, so the node keeps running and reports
         #: the reason.
         self.failed = asyncio.Event()
+        #: Set this to end the wait of `stop` for the running attempts.
+        self.hurry = asyncio.Event()
         self._proposer = Proposer(self.member_id, replica.propose, replica.propose_here, self.machine.objection)
         self._proposer.open(identity.session)
         self.proposals = Proposals(self._proposer, self.driver, self.clock)
@@ -143,6 +146,7 @@ class Node:
 
         # Duties of this node while it leads.
         self.planner = PlannerLoop(self.machine, self.proposals.submit, self._cluster_clock)
+        self._suspects = SuspectMembers(self.driver, timers, self.proposals.submit, self.clock.monotonic)
         self.leases = Leases(
             self.machine,
             self.clock,
@@ -256,7 +260,7 @@ class Node:
         await self._network.listen(host, split_address(self.settings.self_address)[1])
 
     async def stop(self, *, leave: bool = False) -> None:
-        """Hand leadership over, end the attempts, end the session, and close everything.
+        """Take no new runs, hand leadership over, wait for the attempts, end them and the session, and close all.
 
         Args:
             leave: also leave the cluster.
@@ -267,8 +271,9 @@ class Node:
             self._proposer.give_up()
             self.leadership.stop()
         else:
+            await self.sessions.mark_stopping()
             await self.leadership.hand_over()
-            await self._wait_for_short_attempts()
+            await self._wait_for_attempts()
         grace_s = self.settings.timers.kill_ms / 1000
         try:
             async with asyncio.timeout(grace_s + STOP_S):
@@ -299,11 +304,12 @@ class Node:
         await self.history.close()
         self._data_dir.close()
 
-    async def _wait_for_short_attempts(self) -> None:
-        """Give the running attempts a moment to finish. If they were killed now, other nodes would repeat the work."""
+    async def _wait_for_attempts(self) -> None:
+        """Give the running attempts `stop_wait` to finish. If they were killed now, others would repeat the work."""
+        ends = (self.hurry, self.failed, self.membership.own.ended)
         with suppress(TimeoutError):
-            async with asyncio.timeout(SHORT_ATTEMPT_S):
-                while self.supervisor.running:  # noqa: ASYNC110 - nothing signals the end of all attempts
+            async with asyncio.timeout(self.settings.stop_wait_ms / 1000):
+                while self.supervisor.running and not any(end.is_set() for end in ends):  # noqa: ASYNC110 - no event
                     await asyncio.sleep(POLL_S)
 
     async def _leave_cluster(self) -> None:
@@ -351,6 +357,7 @@ class Node:
         self._reconciler.after_turn(self.sessions.identity.session)
         self.slices.stopping = self.slices.stopping or bool(self.membership.own.expelled)
         self.slices.after_turn()
+        self._suspects.after_turn(self.machine.state)
         self.planner.after_turn()
         self._health.after_turn(self.sessions.identity.session)
         self.history.after_turn()

@@ -36,6 +36,7 @@ from peercron.core.reconciler.attempts import (
     Start,
     StartPrepared,
     Stop,
+    can_give_back,
     decide,
     has_ended,
 )
@@ -245,14 +246,9 @@ class Reconciler:
             self._ends_timer.cancel()
 
     def _carry_out(self, instruction: Instruction) -> None:
+        if self.stopping and self._give_back(instruction):
+            return
         match instruction:
-            case Start(run, attempt) if self.stopping and attempt.state is AttemptState.STARTED:
-                # With at_most_once, the cluster records the start before the process exists. A stopping node does not
-                # start this process any more, so it reports the attempt as lost.
-                self._launched[run.id, attempt.token] = None
-                now_ms, reason = self._clock.wall_ms(), reasons.not_started(reasons.NODE_STOPPING)
-                lost = AttemptResult(run.id, attempt.token, AttemptState.LOST, None, None, now_ms, reason)
-                self.finished(replace(lost, never_started=True))
             case Start() | ReportStart() if self.stopping or self._clock.monotonic() >= self._may_start_until_s:
                 # Start nothing now, and check again after the next turn. The attempt starts once the lease is renewed.
                 # If the node stops or its session expires first, another node gets the run.
@@ -282,6 +278,27 @@ class Reconciler:
                     now_ms = self._machine.state.now_ms
                     end = AttemptFinished(run_id, token, AttemptState.CANCELLED, now_ms, reason=reason)
                     self._background(self._report_once(end), instruction)
+
+    def _give_back(self, instruction: Instruction) -> bool:
+        """Report an attempt as lost instead of starting it, so that its run need not wait until this node has stopped.
+
+        Return False if the instruction starts nothing, or if the attempt must stay here.
+        """
+        match instruction:
+            case Start(run, attempt):
+                # With at_most_once, the cluster records the start before the process exists.
+                run_id, token, is_recorded = run.id, attempt.token, attempt.state is AttemptState.STARTED
+            case ReportStart(run_id, token):
+                is_recorded = False
+            case _:
+                return False
+        if not is_recorded and not can_give_back(self._machine.state, self._member_id, run_id):
+            return False
+        self._launched[run_id, token] = None
+        now_ms, reason = self._clock.wall_ms(), reasons.not_started(reasons.NODE_STOPPING)
+        lost = AttemptResult(run_id, token, AttemptState.LOST, None, None, now_ms, reason)
+        self.finished(replace(lost, never_started=True))
+        return True
 
     def _claim(self, instruction: Instruction) -> bool:
         """Mark an instruction as in progress. Return False if it already is."""

@@ -176,7 +176,7 @@ async def test_a_node_that_could_not_leave_stays_a_member(caplog: pytest.LogCapt
 async def test_only_a_member_hands_over_and_reports_before_it_closes_its_parts(expelled: str) -> None:
     node = MagicMock(_tasks=[])
     node.settings.timers.kill_ms, node.membership.own.expelled = 1, expelled
-    handing_over = ("leadership.hand_over", "_wait_for_short_attempts")
+    handing_over = ("sessions.mark_stopping", "leadership.hand_over", "_wait_for_attempts")
     reporting = ("_reconciler.settle", "slices.settle", "sessions.leave")
     for name in (*handing_over, *reporting, "supervisor.close", "_health.close", "driver.close", "history.close"):
         attrgetter(name)(node).side_effect = AsyncMock()
@@ -193,20 +193,25 @@ async def test_only_a_member_hands_over_and_reports_before_it_closes_its_parts(e
     ]
 
 
-async def test_a_stopping_node_waits_a_moment_for_its_attempts(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("end", ["attempts", "hurry", "failed", "expelled", "time"])
+async def test_a_stopping_node_waits_for_its_attempts(monkeypatch: pytest.MonkeyPatch, end: str) -> None:
     monkeypatch.setattr(node_module, "POLL_S", 0)
-    running = {("run", 1): None}
-    node: Any = SimpleNamespace(supervisor=SimpleNamespace(running=running))
-    waiting = asyncio.ensure_future(Node._wait_for_short_attempts(node))
-    for _ in range(9):
-        await asyncio.sleep(0)
-    assert not waiting.done()
-    running.clear()
+    running, hurry, failed, ended = {("run", 1): None}, asyncio.Event(), asyncio.Event(), asyncio.Event()
+    node: Any = SimpleNamespace(
+        supervisor=SimpleNamespace(running=running),
+        settings=SimpleNamespace(stop_wait_ms=0 if end == "time" else 60_000),
+        membership=SimpleNamespace(own=SimpleNamespace(ended=ended)),
+        hurry=hurry,
+        failed=failed,
+    )
+    waiting = asyncio.ensure_future(Node._wait_for_attempts(node))
+    if end != "time":
+        for _ in range(9):
+            await asyncio.sleep(0)
+        assert not waiting.done()
+        {"attempts": running.clear, "hurry": hurry.set, "failed": failed.set, "expelled": ended.set}[end]()
     async with asyncio.timeout(10):
         await waiting
-        running["run", 2] = None
-        monkeypatch.setattr(node_module, "SHORT_ATTEMPT_S", 0)
-        await Node._wait_for_short_attempts(node)
 
 
 async def test_the_lease_of_the_session_limits_attempts_and_starts() -> None:

@@ -58,7 +58,7 @@ EXPECTED: dict[ModuleType, dict[str, Any]] = {
         "EXPIRE_TIMEOUT_S": 2.0,
         "CHECKS_PER_RENEWAL": 3,
     },
-    node: {"STOP_S": 5.0, "SHORT_ATTEMPT_S": 1.0, "POLL_S": 0.02},
+    node: {"STOP_S": 5.0, "POLL_S": 0.02},
     planner_loop: {"PLAN_TIMEOUT_S": 5.0, "BUSY_PAUSE_S": 0.05, "SLOTS_GATHERED_MS": 10},
     proposals: {"CHECK_S": 0.05},
     reconciler: {

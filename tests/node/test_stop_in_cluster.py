@@ -10,7 +10,9 @@ import pytest
 from peercron.core.commands.leases import OpenClient
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.policies import Mode
+from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
+from tests.core.builders import only_run
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import EVERY_SECOND, QuietCluster
 
@@ -60,3 +62,14 @@ def test_a_stopping_node_starts_no_more_slots() -> None:
     quiet.stop(quiet.leader)
     quiet.run(5)
     assert [attempt.job_key for attempt in started if attempt.start_s > stopped_s] == []
+
+
+def test_a_stopping_node_is_not_given_the_run_that_it_has_just_ended() -> None:
+    quiet = QuietCluster()
+    host = quiet.followers[0]
+    task = CommandTask(("work", "20", "20", "0", "0.1"))
+    quiet.put_job(replace(EVERY_SECOND, nodes=(quiet.api(host).name,), task=task))
+    quiet.run(3)
+    quiet.stop(host)
+    quiet.run(5)
+    assert [attempt.state for attempt in only_run(quiet.api(quiet.leader).state).attempts] == [AttemptState.LOST]

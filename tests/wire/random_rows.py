@@ -46,6 +46,7 @@ from peercron.core.commands.members import (
     Invite,
     OpenSession,
     StopSession,
+    SuspectSession,
     Uninvite,
 )
 from peercron.core.commands.message_queues import (
@@ -284,5 +285,6 @@ COMMANDS: tuple[commands.Command, ...] = (
     AttemptStarted("12/2000", 77, 2_001, 300_000),
     ExtendAttempt("12/2000", 77, 30_000),
     ExpireAttempt("12/2000", 77, 7),
+    SuspectSession("h:7400", 8, True),
     PutJob(dataclasses.replace(CALL, lost_after_ms=0)),
 )

@@ -11,12 +11,12 @@ from peercron.core.apply.feature_level import raise_level
 from peercron.core.apply.health_results import drop_passing_results_of_member, drop_results_of_session
 from peercron.core.apply.locks import drop_waiters_of_member
 from peercron.core.apply.modes.contend import remove_candidate_everywhere
-from peercron.core.apply.node_capacity_queues import renew_room_queues
+from peercron.core.apply.node_capacity_queues import renew_room_queue_of, renew_room_queues
 from peercron.core.apply.placement_history import note_ended, note_opened
 from peercron.core.apply.raft_configuration import forget_if_removed
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands.members import ExpireSession, OpenSession, StopSession
+from peercron.core.commands.members import ExpireSession, OpenSession, StopSession, SuspectSession
 from peercron.core.feature_level import joined, with_late_fields
 from peercron.core.limits import (
     ADDRESS_LENGTH_MAX,
@@ -86,7 +86,7 @@ def expire_session(state: ClusterState, command: ExpireSession) -> Verdict:
         return refuse(state.index, Refusal.NOT_FOUND, "no_member", command.member)
     if member.session != command.session or not member.open:
         return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, member.info.name)
-    state.members[command.member] = replace(member, open=False, expired_ms=state.now_ms, stopping=False)
+    state.members[command.member] = replace(member, open=False, expired_ms=state.now_ms, stopping=False, suspect=False)
     state.record_event("member", "down", member.info.name, session=command.session)
     note_ended(state, member)
     note_node(state, member.info.name, lost=True)
@@ -111,6 +111,22 @@ def stop_session(state: ClusterState, command: StopSession) -> Verdict:
         state.members[command.member] = replace(member, stopping=True)
         state.roster_revision = state.index  # so that the planner looks again at the runs that wait for this node
         renew_room_queues(state)
+        remove_candidate_everywhere(state, command.member)
+    return Done(state.index, command.session)
+
+
+@applies(SuspectSession)
+def suspect_session(state: ClusterState, command: SuspectSession) -> Verdict:
+    """Mark an open session as suspect, or remove the mark."""
+    member = state.members.get(command.member)
+    if member is None:
+        return refuse(state.index, Refusal.NOT_FOUND, "no_member", command.member)
+    if member.session != command.session or not member.open:
+        return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, member.info.name)
+    if member.suspect != command.suspect:
+        state.members[command.member] = replace(member, suspect=command.suspect)
+        state.roster_revision = state.index  # so that the planner looks again at the runs and items that wait
+        renew_room_queue_of(state, command.member)
     return Done(state.index, command.session)
 
 

@@ -36,15 +36,12 @@ def wait_for_room(state: ClusterState, run_id: str, members: Collection[str]) ->
 def renew_room_queues(state: ClusterState) -> None:
     """Update the members' queues after a member has changed.
 
-    Offline and drained members lose their queues. Each available member without a queue gets one, filled with the
-    waiting runs that it could take.
+    Offline, stopping and drained members lose their queues. Each available member without a queue gets one, filled with
+    the waiting runs that it could take. A suspect gets only the runs that wait for no other member.
     """
     if not state.room_queues:
         return
-    waiting: dict[str, int] = {}
-    for queue in state.room_queues.values():
-        waiting |= queue
-    in_order = sorted(waiting.items(), key=lambda entry: entry[1])
+    in_order = _all_waiting(state)
     for member_id in tuple(state.room_queues):
         if member_id not in state.members or not _gets_work(state, state.members[member_id]):
             del state.room_queues[member_id]
@@ -54,10 +51,46 @@ def renew_room_queues(state: ClusterState) -> None:
                 run_id: index for run_id, index in in_order if _could_take(state, member, state.runs[run_id])
             }
             _drop_if_empty(state, member_id)
+    _relieve_suspects(state)
+
+
+def renew_room_queue_of(state: ClusterState, member_id: str) -> None:
+    """Update the queues after a member has become suspect, or has ceased to be.
+
+    Without this, the planner would have to propose a command for each waiting run.
+    """
+    member = state.members[member_id]
+    if state.room_queues and not member.suspect and _gets_work(state, member):
+        own = state.room_queues.get(member_id, {})
+        state.room_queues[member_id] = {
+            run_id: index
+            for run_id, index in _all_waiting(state)
+            if run_id in own or _could_take(state, member, state.runs[run_id])
+        }
+        _drop_if_empty(state, member_id)
+    _relieve_suspects(state)
+
+
+def _all_waiting(state: ClusterState) -> list[tuple[str, int]]:
+    """Return (run id, index at which it began to wait) of all runs in the queues, the oldest first."""
+    waiting: dict[str, int] = {}
+    for queue in state.room_queues.values():
+        waiting |= queue
+    return sorted(waiting.items(), key=lambda entry: entry[1])
+
+
+def _relieve_suspects(state: ClusterState) -> None:
+    """Remove from the queues of suspects each run that also waits for a member that is not suspect."""
+    suspects = [id_ for id_, member in state.members.items() if member.suspect and id_ in state.room_queues]
+    others = [queue for id_, queue in state.room_queues.items() if id_ not in suspects]
+    for member_id in suspects:
+        own = state.room_queues[member_id].items()
+        state.room_queues[member_id] = {id_: index for id_, index in own if not any(id_ in each for each in others)}
+        _drop_if_empty(state, member_id)
 
 
 def _gets_work(state: ClusterState, member: Member) -> bool:
-    return member.open and member.info.id not in state.drained
+    return member.open and not member.stopping and member.info.id not in state.drained
 
 
 def _could_take(state: ClusterState, member: Member, run: Run) -> bool:

@@ -17,7 +17,7 @@ from peercron.core.model.placement_history import Incumbent, Wellness
 from peercron.core.model.policies import Failback, Mode
 from peercron.core.placement import eligible
 from peercron.core.placement.fail_back_delay import after_failure
-from peercron.core.placement.modes.standby import in_order, incumbent_of
+from peercron.core.placement.modes.standby import in_order, incumbent_of, suspect_incumbent
 from peercron.core.placement.modes.turns import moved_back, turn_order
 
 #: From this feature level on, the state keeps the health history of the members.
@@ -38,8 +38,10 @@ def remember(state: ClusterState, job: Job, member: Member) -> None:
 def _update_incumbent(state: ClusterState, job: Job, member: Member) -> None:
     """Make the member the incumbent of a standby job: the node that currently does the job's work.
 
-    Nothing changes if the current incumbent is eligible and comes before this member in the job's order of nodes.
+    Nothing changes if the current incumbent is eligible and comes before this member in the job's order of nodes. A
+    member that only stands in for a suspect does not become the incumbent.
     """
+    member = suspect_incumbent(state, job) or member
     order = in_order(state, job.definition, eligible(state, job.definition))
     incumbent = incumbent_of(state, job, order)
     if incumbent is None or order.index(member) < order.index(incumbent):

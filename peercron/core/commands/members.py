@@ -39,6 +39,16 @@ class StopSession(Command):
     session: int
 
 
+@command("suspect_session", since=4)
+class SuspectSession(Command):
+    """Mark an open session as suspect, because the leader cannot reach its node. New runs prefer other members."""
+
+    member: str  # the `MemberInfo.id` of the member
+    session: int
+    #: False: the node answers again.
+    suspect: bool = True
+
+
 @command("confirm_down", since=4)
 class ConfirmDown(Command):
     """Lose the member's disconnected attempts at once, because a person knows that their host is off."""

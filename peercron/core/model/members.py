@@ -114,3 +114,5 @@ class Member:
     expired_ms: int | None = None
     #: True: the session is open, but its node is about to stop or to restart.
     stopping: bool = since(4, default=False)
+    #: True: the session is open, but the leader has lost its connection to the node, or gets no answers from it.
+    suspect: bool = since(4, default=False)

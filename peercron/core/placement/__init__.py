@@ -22,8 +22,9 @@ from peercron.core.placement.modes.single import least_loaded
 from peercron.core.placement.modes.slice_mode import slice_owner
 from peercron.core.placement.modes.standby import first_healthy
 from peercron.core.placement.modes.turns import first_in_rotation
-from peercron.core.placement.result import Choice
+from peercron.core.placement.result import Choice, joined_names
 from peercron.core.placement.shard_actions import SHARED
+from peercron.core.placement.suspect_members import trusted_for
 from peercron.core.queries.capacity import has_room_for, node_full
 from peercron.core.reasons import coded
 
@@ -62,12 +63,16 @@ def choose(state: ClusterState, job: Job, run: Run) -> Choice:
     if not candidates:
         most = job.definition.concurrency.per_node
         return Choice(None, coded("no_node_with_room", most) if most else NO_NODE)
-    free = _without_full(state, job, run, candidates)
+    trusted = trusted_for(run, candidates)
+    free = _without_full(state, job, run, trusted)
     if not free:
-        return Choice(None, ALL_BUSY, tuple([member.info.id for member in candidates]))
+        return Choice(None, ALL_BUSY, tuple([member.info.id for member in trusted]))
     choice = _choose_by_mode(state, job, run, free)
     if choice.member is not None and not has_room_for(state, run.id, choice.member.info.id):
         return Choice(None, coded("node_busy", choice.member.info.name), (choice.member.info.id,))
+    if len(trusted) < len(candidates) and choice.member is not None and not choice.member.suspect:
+        avoided = joined_names(member for member in candidates if member.suspect)
+        return Choice(choice.member, coded("avoids_suspect", choice.why, avoided))
     return choice
 
 

@@ -68,10 +68,12 @@ def may_run(state: ClusterState, member: Member, definition: Definition) -> bool
 def exclusion(state: ClusterState, definition: Definition, member: Member) -> str:
     """Return why the member may not run the job, or "" if it may.
 
-    A member is excluded if it is offline, drained, or not a candidate (see `is_candidate`).
+    A member is excluded if it is offline, stopping, drained, or not a candidate (see `is_candidate`).
     """
     if not member.open:
         return coded("session_closed")
+    if member.stopping:
+        return coded("session_stopping")
     if member.info.id in state.drained:
         return coded("drained")
     return _why_no_candidate(state, definition, member)

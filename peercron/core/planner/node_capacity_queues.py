@@ -26,4 +26,5 @@ def runs_with_room(state: ClusterState) -> Iterator[str]:
 
 
 def _takers(state: ClusterState) -> Iterator[Member]:
-    return (member for member_id, member in state.members.items() if member.open and member_id not in state.drained)
+    online = (member for member in state.members.values() if member.open and not member.stopping)
+    return (member for member in online if member.info.id not in state.drained)

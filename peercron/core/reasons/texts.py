@@ -52,6 +52,7 @@ TEXTS: Final[dict[str, str]] = {
     "waits_for_node_because": "waits for node {0}, on which the job's trigger fired ({1})",
     # Why a node gets no attempt of a job.
     "session_closed": "the node is offline",
+    "session_stopping": "the node is stopping",
     "drained": "the node is drained",
     "not_a_voter": "the node is a witness, or a new member that has not caught up yet",
     "not_a_member": "the node is no longer a member",
@@ -71,6 +72,8 @@ TEXTS: Final[dict[str, str]] = {
     "turn_only": "the only node in the rotation that can run the job now",
     "turn_first": "the first of {0} nodes in the rotation that can run the job now; next is {1}",
     "turn_first_left": "the first node in the rotation ({0} nodes) that is preferred for this retry; next is {1}",
+    "avoids_suspect": "{0}; the leader could not reach {1}",
+    "standby_stand_in": "stands in for {0} in this run only",
     "own_slice": "the slice belongs to this node",
     "fills_slice": "stands in for {0}, which owns the slice",
     "standby_first": "the first healthy node of {0}",

@@ -14,6 +14,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import Attempt, AttemptState, Run
+from peercron.core.placement import eligible
 from peercron.core.placement.shard_actions import at_barrier
 from peercron.core.queries.member_names_and_sessions import has_open_session
 from peercron.core.reasons import words
@@ -115,6 +116,20 @@ def has_ended(state: ClusterState, member_id: str, run_id: str, token: int) -> b
     After a restart, the state may be older than the attempt. A token is the index of the command that granted it.
     """
     return token <= state.index and state.live_attempts.get(member_id, {}).get(run_id) != token
+
+
+def can_give_back(state: ClusterState, member_id: str, run_id: str) -> bool:
+    """Return whether a stopping member may give up its unstarted attempt of the run, without getting the run again.
+
+    Below feature level 4 the cluster cannot know that the member stops. But the next attempt avoids the member that has
+    lost the last one. Each member does this only once for a run, or two stopping members would use up its attempts.
+    """
+    if state.members[member_id].stopping:
+        return True
+    run = state.runs[run_id]
+    if run.member or any(each.member == member_id and each.started_ms is None for each in run.attempts[:-1]):
+        return False
+    return any(member.info.id != member_id for member in eligible(state, state.jobs[run.job_uid].definition))
 
 
 def _held(state: ClusterState, member_id: str, session: int) -> dict[str, int]:

@@ -67,7 +67,7 @@ ELSEWHERE = {
 #: HTTP request, the route shortens them.
 CUT = {
     "AbandonRestore", "AdoptSnapshot", "AttemptFinished", "AttemptReady", "AttemptStarted", "BeginMessage",
-    "BeginRestore", "ConfirmDown", "Contend", "ExpireAttempt", "ExtendAttempt", "StopSession",
+    "BeginRestore", "ConfirmDown", "Contend", "ExpireAttempt", "ExtendAttempt", "StopSession", "SuspectSession",
     "DrainMember", "EndRuns", "ExpireSession", "Fire", "GrantLock", "NackItems", "OpenSession", "PlaceRun",
     "RecordDelivery", "RecordPing", "RecordSlices", "ReportHealth", "ReportProblems", "StageSnapshot", "TakeItem",
 }  # fmt: skip

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from peercron.config.timeouts import PROFILES
 from peercron.core.commands.jobs import PutJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
@@ -26,8 +27,8 @@ ANSWER_S = 60
 class QuietCluster:
     """A cluster that has a leader, and a session for each node."""
 
-    def __init__(self, members: int = 3) -> None:
-        self.cluster = Cluster(replace(plan_of(7, faults="", members=members), narrow=False))
+    def __init__(self, members: int = 3, profile: str = "wan") -> None:
+        self.cluster = Cluster(replace(plan_of(7, faults="", members=members), narrow=False, timers=PROFILES[profile]))
         self.clients = Clients(self.cluster)
         for host in self.cluster.hosts.values():
             host.start()

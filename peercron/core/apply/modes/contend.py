@@ -36,7 +36,7 @@ def contend(state: ClusterState, command: Contend) -> Verdict:
 
 
 def remove_candidate_everywhere(state: ClusterState, member_id: str) -> None:
-    """Remove a member from the candidates of all runs, because its session has ended."""
+    """Remove a member from the candidates of all runs, because it stops or its session has ended."""
     for run_id in [run_id for run_id, candidates in state.contests.items() if member_id in candidates]:
         run = state.runs[run_id]
         remove_candidate(state, run_id, member_id)

@@ -73,11 +73,11 @@ def shard_reason(definition: Definition, shard: Run) -> str:
 def _by_load(state: ClusterState, definition: Definition, run: Run, members: Iterable[Member]) -> list[Member]:
     """Return the members, the least loaded first. A hash of the run id and the member's name breaks ties.
 
-    Members on which the shard would have to wait for other attempts of the job come last.
+    Suspects come last. Before them come the members on which the shard would wait for other attempts of the job.
     """
 
-    def rank(member: Member) -> tuple[bool, int, bytes]:
+    def rank(member: Member) -> tuple[bool, bool, int, bytes]:
         waits = bool(node_full(state, definition, member.info.id))
-        return waits, live_attempts_on(state, member), hash_weight(run.id, member.info.name)
+        return member.suspect, waits, live_attempts_on(state, member), hash_weight(run.id, member.info.name)
 
     return sorted(members, key=rank)

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
+from peercron.core.model.policies import Concurrency
 from peercron.core.model.runs import Run
 from peercron.core.placement.eligibility import eligible
 from peercron.core.placement.modes.single import hash_weight, least_loaded, live_attempts_on
 from peercron.core.placement.result import Choice, preferred_members
+from peercron.core.placement.suspect_members import without_suspects
 from peercron.core.queries.capacity import live_attempts_of
 from peercron.core.queries.queue_item_runs import queue_index, run_to_continue, waits_in_queue
 from peercron.core.reasons import coded
@@ -26,13 +29,20 @@ def free_capacity(state: ClusterState, job: Job) -> int:
     limits, live = job.definition.concurrency, state.live_runs.get(job.uid, ())
     if len(live) >= LIVE_RUNS_PER_JOB_MAX and not _is_own(state, job):
         return 0
-    free = sum(
-        limits.per_node - live_attempts_of(state, job.uid, node.info.id) for node in eligible(state, job.definition)
-    )
+    free = sum(limits.per_node - live_attempts_of(state, job.uid, node.info.id) for node in _consumers(state, job))
     busy = [run for run_id in live if not waits_in_queue(run := state.runs[run_id])]
     waiting = sum(run.live_attempt is None for run in busy)
     most = min(limits.per_job or LIVE_RUNS_PER_JOB_MAX, LIVE_RUNS_PER_JOB_MAX)
     return max(0, min(free - waiting, most - len(busy)))
+
+
+def _consumers(state: ClusterState, job: Job) -> Sequence[Member]:
+    """Return the members that can take an item now. An item waits for a busy member rather than go to a suspect."""
+    members = eligible(state, job.definition)
+    if not any(member.suspect for member in members):
+        return members
+    trusted = without_suspects(eligible(state, replace(job.definition, concurrency=Concurrency())))
+    return [member for member in members if member in trusted]
 
 
 def _is_own(state: ClusterState, job: Job) -> bool:

@@ -2,7 +2,7 @@
 
 If the active member cannot run the job when a run is due, the first eligible member in the job's order takes over.
 Later, the job can return to a member that comes earlier in the order, but only after that member has been healthy for a
-while. So a member that flaps does not get the job back each time.
+while. So a member that flaps does not get the job back each time. A suspicion moves single runs, but not the job.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import Member
 from peercron.core.model.policies import Failback
 from peercron.core.model.runs import Run
+from peercron.core.placement.eligibility import eligible
 from peercron.core.placement.fail_back_delay import health_history, hold_ms
 from peercron.core.placement.result import Choice, joined_names, preferred_members
 from peercron.core.queries.job_nodes import roster
@@ -27,6 +28,8 @@ RETRY_LEVEL = 3
 def first_healthy(state: ClusterState, job: Job, run: Run, candidates: Sequence[Member]) -> Choice:
     order = in_order(state, job.definition, candidates)
     incumbent = incumbent_of(state, job, order)
+    if incumbent is None and (suspect := suspect_incumbent(state, job)):
+        return Choice(preferred_members(run, order)[0], coded("standby_stand_in", suspect.info.name))
     if incumbent is None:
         return Choice(*_first_or_takeover(state, job, order))
     wanted = preferred_members(run, order)
@@ -45,6 +48,18 @@ def incumbent_of(state: ClusterState, job: Job, candidates: Sequence[Member]) ->
     """Return the job's active member, or None if the job has none or that member is not among the candidates."""
     holder = state.incumbents.get(job.uid)
     return next((member for member in candidates if holder and member.info.id == holder.member), None)
+
+
+def suspect_incumbent(state: ClusterState, job: Job) -> Member | None:
+    """Return the job's active member if it is eligible but suspect. It then keeps the job, and others only stand in.
+
+    A job without an eligible incumbent belongs to the first eligible member in its order.
+    """
+    if not any(member.suspect for member in state.members.values()):
+        return None
+    order = in_order(state, job.definition, eligible(state, job.definition))
+    active = incumbent_of(state, job, order) or next(iter(order), None)
+    return active if active is not None and active.suspect else None
 
 
 def _first_or_takeover(state: ClusterState, job: Job, order: Sequence[Member]) -> tuple[Member, str]:
