@@ -258,7 +258,8 @@ def _states(given: str) -> str:
     return given
 
 
-def _searched_text(given: str) -> str:
+def searched_text(given: str) -> str:
+    """Return the text of a search. Raises ValueError if it is empty, too long, or has several lines."""
     if not 0 < len(given) <= TEXT_LENGTH_MAX or "\n" in given:
         raise ValueError(f"must have from 1 to {TEXT_LENGTH_MAX} characters, without a line end")
     return given
@@ -311,7 +312,7 @@ class SearchQuery(Query):
     job: only jobs with this name; * stands for any text
     """
 
-    text: Annotated[str, parsed_by(_searched_text)]
+    text: str = ""  # optional in the document of 0.3.0; the handler requires it
     limit: Limit = 100
     since: Since = SINCE
     job: Annotated[str, Meta(examples=["etl-*"])] = "*"

@@ -206,3 +206,12 @@ JOB_SUMMARIES: Final = Endpoint[SummariesQuery, JobSummaries](
 UPCOMING_SLOTS: Final = Endpoint[UpcomingQuery, UpcomingSlots](
     "listUpcomingSlots", "GET", "/v1/overview/slots", Scope.READ, reads=Reads.ONCE
 )
+
+
+def _with_open_events(schema: dict[str, Any]) -> None:
+    """Describe the events as release 0.3.0 does: as objects whose fields are text, whole numbers or null."""
+    values = {"anyOf": [{"type": "string"}, {"type": "integer"}, {"type": "null"}]}
+    schema["properties"]["events"]["items"] = {"type": "object", "additionalProperties": values}
+
+
+REFINED: Final = {"Overview": _with_open_events}

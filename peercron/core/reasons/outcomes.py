@@ -18,7 +18,6 @@ _SLICE_ENDED: Final = r"its slice (was about to end|ended)"
 #: Outcome -> code -> pattern for the beginning of the sentence. The first match decides. Without a match, the code is
 #: the outcome itself.
 PATTERNS: Final[dict[str, dict[str, str]]] = {
-    "succeeded": {},
     "failed": {
         "exit_code": r"exit code -?\d",
         "signal": r"killed by signal ",
@@ -56,12 +55,21 @@ PATTERNS: Final[dict[str, dict[str, str]]] = {
 def outcome_code(outcome: str, reason: str) -> str:
     """Return the code of the reason of an attempt or a run that is in this state.
 
-    The code is never empty after the end. For a live run or a slot without a run, free text has the code "".
+    A success has no reason, and so no code. For a live run or a slot without a run, free text has the code "".
 
     >>> outcome_code("failed", "exit code 3"), outcome_code("succeeded", ""), outcome_code("running", "")
-    ('exit_code', 'succeeded', '')
+    ('exit_code', '', '')
     """
     code = code_of(reason)
     if code or outcome not in PATTERNS:
         return code
     return next((code for code, pattern in PATTERNS[outcome].items() if re.match(pattern, reason)), str(outcome))
+
+
+def attempt_code(outcome: str, reason: str) -> str:
+    """Like `outcome_code`, but every ended attempt has a code, also one that has succeeded.
+
+    >>> attempt_code("succeeded", ""), attempt_code("started", "")
+    ('succeeded', '')
+    """
+    return outcome_code(outcome, reason) or ("succeeded" if outcome == "succeeded" else "")

@@ -19,7 +19,7 @@ from peercron.core.queries.packed_flows import flow_of_slot
 from peercron.core.queries.queue_item_runs import item_of
 from peercron.core.queries.runs import find_entry, find_run, last_entry, run_of_shard
 from peercron.core.reasons import code_of, words
-from peercron.core.reasons.outcomes import outcome_code
+from peercron.core.reasons.outcomes import attempt_code, outcome_code
 
 if TYPE_CHECKING:
     from peercron.api import jobs as jobs_api
@@ -263,7 +263,7 @@ def _attempt_view(state: ClusterState, attempt: Attempt) -> AttemptView:
         "finished_at": instant(attempt.finished_ms),
         "exit_code": attempt.exit_code,
         "reason": words(attempt.reason),
-        "reason_code": outcome_code(attempt.state, attempt.reason),
+        "reason_code": attempt_code(attempt.state, attempt.reason),
         "note": words(attempt.note),
         "why": words(attempt.why),
         "why_code": code_of(attempt.why),

@@ -21,6 +21,7 @@ from peercron.core.queries.runs import find_entry, find_run
 from peercron.core.views.json_rows import instant
 from peercron.execution.output_search import Match, find_text
 from peercron.http.endpoints import serves
+from peercron.http.errors import BadRequest
 from peercron.http.history_periods import start_ms
 from peercron.http.interfaces import CERTIFICATES, PEERS, node_of
 from peercron.http.request_parameters import fresh_state
@@ -39,6 +40,10 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
     `unsearched` lists the online nodes whose outputs could not be searched. `more` is true if there are more lines than
     `limit`.
     """
+    try:
+        api.searched_text(query.text)
+    except ValueError as error:
+        raise BadRequest("query.text", str(error)) from None
     limit, since_ms = query.limit, start_ms(request, query.since)
     node, state = node_of(request), await fresh_state(request)
     others = [] if FORWARDED in request.headers else _others(node, state)

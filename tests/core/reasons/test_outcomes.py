@@ -9,7 +9,7 @@ import pytest
 
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, LIVE_RUN_STATES, AttemptState
 from peercron.core.reasons import coded, stored
-from peercron.core.reasons.outcomes import PATTERNS, outcome_code
+from peercron.core.reasons.outcomes import PATTERNS, attempt_code
 from peercron.core.reasons.texts import TEXTS
 from peercron.execution import reasons
 from peercron.execution.guardian.attempt import _own_exit
@@ -68,7 +68,7 @@ CASES = [
 
 @pytest.mark.parametrize(("outcome", "reason", "code"), CASES)
 def test_the_sentence_of_a_node_has_a_code(outcome, reason, code):
-    assert outcome_code(outcome, reason) == code
+    assert attempt_code(outcome, reason) == code
 
 
 @pytest.mark.parametrize("level", [2, 3])
@@ -84,18 +84,18 @@ def test_the_sentence_of_a_node_has_a_code(outcome, reason, code):
     ids=lambda reason: reason.parts[0],
 )
 def test_a_loss_has_the_same_code_at_every_feature_level(reason, level):
-    assert outcome_code("lost", stored(level, reason)) == reason.parts[0]
+    assert attempt_code("lost", stored(level, reason)) == reason.parts[0]
 
 
 @pytest.mark.parametrize("state", ENDED)
 @pytest.mark.parametrize("reason", ["", "a sentence of a later release"])
 def test_an_ended_attempt_with_an_unknown_reason_has_its_outcome_as_code(state, reason):
-    assert outcome_code(state, reason) == state.value
+    assert attempt_code(state, reason) == state.value
 
 
 @pytest.mark.parametrize("state", sorted({*LIVE_ATTEMPT_STATES, *LIVE_RUN_STATES}))
 def test_free_text_has_no_code_before_the_end(state):
-    assert outcome_code(state, "exit code 3") == ""
+    assert attempt_code(state, "exit code 3") == ""
 
 
 def test_a_derived_code_does_not_take_the_name_of_another_reason():

@@ -73,7 +73,7 @@ def test_a_live_flow_shows_each_step_and_what_it_waits_for() -> None:
                 "job": "default/load",
                 "state": "succeeded",
                 "reason": "",
-                "reason_code": "succeeded",
+                "reason_code": "",
                 "run": flow_id,
                 "started_at": AT(0),
                 "finished_at": AT(2),
