@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 from collections.abc import Callable
+from dataclasses import replace
 from importlib import import_module
 from typing import Any
 
@@ -51,14 +52,16 @@ each value comes from.""",
 def node(**flags: Any) -> int:
     """Run a node in the foreground until SIGTERM or Ctrl-C.
 
-    To start a cluster, run the same command on every host.
+    To start a cluster, run the same command on every host. SIGUSR2 stops the node for a restart: its runs go on, and
+    the next start takes them over.
     """
-    end_with_parent(os.environ)
+    has_parent = end_with_parent(os.environ)
     # A closed terminal must not end a node, not even one that is still starting.
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     # Other commands must never load the node's modules. So the import contract `cli` in pyproject.toml forbids an
     # `import` statement here, and this command uses `import_module` instead.
     settings = import_module("peercron.config.settings").load(flags, os.environ)
+    settings = replace(settings, has_parent=has_parent)
     if settings.seed is not None:
         import_module("peercron.jobspec.commands").seed_command(settings.seed)
     import_module("peercron.telemetry.logging_setup").configure(settings)

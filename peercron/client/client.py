@@ -55,6 +55,7 @@ class Client:
         attempt: run id and fencing token, if this program is an attempt of a run. Its locks end with the attempt.
         session_ttl: how long the cluster keeps the session when it gets no renewal from this program.
         on_lost: called with the reason when the session is lost. It runs in the event loop and must not block.
+        waits_for_cluster: repeat a request beyond `timeout` while no node answers or there is no leader.
     """
 
     def __init__(
@@ -68,6 +69,7 @@ class Client:
         attempt: tuple[str, int] | None = None,
         session_ttl: Duration = "30s",
         on_lost: OnLost | None = None,
+        waits_for_cluster: bool = False,
     ) -> None:
         self._attempt = attempt or ("", 0)
         chosen = addresses if addresses is not None else _default_addresses()
@@ -77,6 +79,7 @@ class Client:
             ca_file=ca_file if ca_file is not None else os.environ.get("PEERCRON_CACERT") or None,
             timeout_s=seconds(timeout),
         )
+        self._connection.waits_for_cluster = waits_for_cluster
         self.label: str = process_name(label)
         self._sessions = SessionManager(self._connection, self.label, seconds(session_ttl), on_lost)
         self._background = UnfinishedRequests()
@@ -93,6 +96,7 @@ class Client:
 
     async def close(self) -> None:
         """Release all locks and received items, end the session, and close the connections."""
+        self._connection.waits_for_cluster = False
         try:
             await self._background.close()
             await self._sessions.close()

@@ -65,6 +65,8 @@ class AsyncConnection:
             raise ConfigError([Problem("addresses", "at least one address is required, like http://host:8400")])
         self._headers = authorization(token)
         self._ca_file, self._timeout_s = ca_file, timeout_s
+        #: True: a request goes on beyond its timeout while no node answers or there is no leader.
+        self.waits_for_cluster = False
         self._session: aiohttp.ClientSession | None = None
         self._frames = FrameConnections(self._open_socket, self._record_progress)
         #: Number of unanswered requests that were sent as normal HTTP requests, not over a frame connection.
@@ -114,6 +116,7 @@ class AsyncConnection:
             await self._await_live_node(retries)
         index = self._index
         while True:
+            retries.is_endless = self.waits_for_cluster
             if (next_try := retries.next_try(self._in_order(), self._parts(method), waits_for_start=True)) is None:
                 await asyncio.sleep(PAUSE_S)
                 continue

@@ -23,7 +23,9 @@ class RetryLoop:
     """
 
     def __init__(self, now_s: Callable[[], float], timeout_s: float) -> None:
-        self._now_s = now_s
+        self._now_s, self._timeout_s = now_s, timeout_s
+        #: True: when the timeout is over, it begins again, unless the nodes have answered that they are busy.
+        self.is_endless = False
         #: The address of the current try, and when the try began.
         self._address, self._began_s = "", now_s()
         self.failover = Failover(self._began_s, timeout_s)
@@ -55,7 +57,9 @@ class RetryLoop:
             return self._begin(left, parts)
         all_down = failover.is_hopeless(self._round) or (failover.no_node_answered and self._unknown is not None)
         if (all_down and not waits_for_start) or failover.is_over(self._now_s() + PAUSE_S):
-            raise self._unknown or failover.error
+            if not self.is_endless or isinstance(failover.error, Busy):
+                raise self._unknown or failover.error
+            self.failover = Failover(self._now_s(), self._timeout_s)
         self._round = ()
         return None
 

@@ -105,6 +105,12 @@ FIELDS = (
         "A single * passes all variables except PEERCRON_*.",
         Kind.LIST, (),
     ),
+    Field(
+        "guardian_socket", "FILE",
+        "Socket of peercron-guardian.socket. systemd then runs the jobs in a unit of their own, so that they outlive a "
+        "restart of the node's unit. deploy/systemd/peercron.service sets it.",
+        Kind.PATH, None,
+    ),
     Field("seed", "FILE", "File of jobs (jobs.toml) to apply once if the cluster has no jobs.", Kind.PATH, None),
     Field(
         "secret_file", "FILE",

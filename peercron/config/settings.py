@@ -118,6 +118,10 @@ class Settings:
     imports: tuple[str, ...] = ()
     #: Patterns for the names of the environment variables that the node passes to the modules in `imports`.
     import_env: tuple[str, ...] = ()
+    #: Where systemd starts a guardian for this node. None: the node starts its guardian itself.
+    guardian_socket: Path | None = None
+    #: True: another program has started this node, and no attempt may stay behind when the node is gone.
+    has_parent: bool = False
     seed: Path | None = None
     #: The cluster secret, or None if none was given. None requires `insecure`, unless every address is loopback.
     secret: bytes | None = field(default=None, repr=False)
@@ -257,6 +261,7 @@ class _SettingsReader:
             warnings=tuple(self.warnings),
             origins={f.key: self.values[f.key].origin for f in FIELDS},
             first_token=self.get("first_token"),
+            guardian_socket=self.get("guardian_socket"),
             expect=expect,
             rejoin=self.get("rejoin") or self.get("expect") > 0,
             leave_on_terminate=self.get("leave_on_terminate"),

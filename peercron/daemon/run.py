@@ -94,9 +94,16 @@ class Signals(NamedTuple):
     reloading: asyncio.Event
     #: Set by the second SIGTERM or SIGINT.
     hurrying: asyncio.Event
+    #: Set by SIGUSR2, together with `stopping`, unless the node is stopping already.
+    restarting: asyncio.Event
 
     def stop(self) -> None:
         (self.hurrying if self.stopping.is_set() else self.stopping).set()
+
+    def restart(self) -> None:
+        if not self.stopping.is_set():
+            self.restarting.set()
+            self.stopping.set()
 
 
 class RunningNode(NamedTuple):
@@ -107,7 +114,9 @@ class RunningNode(NamedTuple):
 
 
 async def run_node(settings: Settings) -> int:
-    """Run one node until SIGTERM or SIGINT, and return the exit code.
+    """Run one node until SIGTERM, SIGINT or SIGUSR2, and return the exit code.
+
+    SIGUSR2 means that the node will be started again at once. Its attempts then go on, as far as they can.
 
     0: the node stopped normally.
     1: the node has one of these problems:
@@ -120,10 +129,12 @@ async def run_node(settings: Settings) -> int:
     2: the settings are wrong, the cluster rejected the node, or its data directory is damaged or cannot be used. A
     service manager should not start the node again.
     """
-    received = Signals(stopping=asyncio.Event(), reloading=asyncio.Event(), hurrying=asyncio.Event())
+    received = Signals(
+        stopping=asyncio.Event(), reloading=asyncio.Event(), hurrying=asyncio.Event(), restarting=asyncio.Event()
+    )
     # SIGHUP comes from `systemctl reload`, or from a closed terminal. The signal must not end the node.
     handlers = dict.fromkeys(STOP_SIGNALS, received.stop) | {signal.SIGHUP: received.reloading.set}
-    signals = SignalHandlers(handlers)
+    signals = SignalHandlers(handlers | {signal.SIGUSR2: received.restart})
     raise_soft_limit()
     set_time_slice(SHORT_NS)
     for warning in settings.warnings:
@@ -238,6 +249,9 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
     if node.membership.own.expelled:
         # The node cannot answer requests any more, so close HTTP at once: clients then ask another node.
         await asyncio.gather(node.stop(), server.close())
+    elif received.restarting.is_set():
+        await node.stop(restart=True)
+        await server.close()
     else:
         await node.stop(leave=settings.leave_on_terminate and received.stopping.is_set())
         await server.close()

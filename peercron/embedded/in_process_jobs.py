@@ -129,7 +129,7 @@ class InProcessCalls:
         if target in self._left.values():
             reason = "an earlier run was cancelled, but still runs in this application"
             return {"failed": reason, "traceback": ""}
-        client = ClusterClient(environ, work["ca"])
+        client = ClusterClient(environ, work["ca"], waits_for_cluster=work.get("waits_for_cluster", False))
         context = context_from(environ, work, client)
         worker.send(begun=True)
         call = asyncio.create_task(self._call(kind, context, worker))

@@ -3,19 +3,26 @@
     node ── socket ── guardian ── one shepherd for each attempt ── the command and all processes that it starts
 
 The node decides what runs. The *guardian* is a small process in its own Unix session. The guardian gives each attempt
-to a *shepherd*, and ends the attempt at its timeout, when the node's lease ends, or when the node dies. The shepherd
+to a *shepherd*, and ends the attempt at its timeout, or when the node's lease ends. The shepherd
 starts the command, writes its output to a file of limited size, and reaps all processes of the attempt. A shepherd may
 serve several attempts, one after another, because forking a new shepherd takes longer than running a short attempt.
+
+An attempt is *extended* if the log has given it a `lost_after`. Its `stop_at` and `kill_at` are then that much
+later than the lease's, and it outlives the node's process. The next node starts its own guardian, and adopts such
+attempts from the old one (`old_guardians.py`). Under systemd, each guardian has its own unit (`guardian_unit.py`).
 
 If one of these processes hangs or dies, the others still end the attempts:
 
 | failure                     | what ends the attempts                                                                 |
 |-----------------------------|----------------------------------------------------------------------------------------|
-| node killed                 | the guardian, at once: its socket to the node closes                                   |
-| node hangs, is stopped or   | the guardian, when the lease ends: TERM at `stop_at`, KILL at `kill_at`                |
+| node killed or restarted    | the guardian: at once, because its socket to the node closes; extended attempts at     |
+|                             | their deadlines, unless the next node adopts them                                      |
+| node stopped, or its unit   | the guardian, at once: on the node's order, or on SIGTERM if the node is gone          |
+| node hangs, is stopped or   | the guardian, at the attempt's deadlines: TERM at `stop_at`, KILL at `kill_at`         |
 | cut off from the cluster    |                                                                                        |
 | guardian killed             | each shepherd ends its own attempt at once; the node starts a new guardian             |
-| guardian hangs              | each shepherd at `kill_at`, which it reads from memory that it shares with the guardian|
+| guardian hangs              | each shepherd at `kill_at`: it reads the lease from shared memory, and adds its value  |
+| old guardian hangs          | the next node kills it, and waits until its attempts are dead                          |
 | shepherd killed             | the kernel kills the command (`death_signal.py`); the guardian kills all other         |
 |                             | processes of the attempt                                                               |
 | disk hangs                  | the guardian, which does not use the disk; only the attempts that write are affected   |

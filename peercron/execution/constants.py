@@ -45,6 +45,11 @@ PROCESS_NAMES_MAX = 5
 SWEEP_ROUNDS_MAX = 8
 #: Maximum number of ended attempts whose tokens are remembered, so that no attempt is started twice.
 ENDED_REMEMBERED_MAX = 4 * RUNNING_MAX_MAX
+#: Maximum number of results that a guardian keeps until the log has them. Beyond it, the oldest one is dropped.
+RESULTS_KEPT_MAX = RUNNING_MAX_MAX
+#: A guardian without a node keeps results this much longer than their `lost_after`, because the log does not expire
+#: attempts while the whole cluster is down. Then the guardian exits.
+RESULT_WAIT_S = 3_600.0
 #: Maximum size of a message between node and guardian.
 LINE_BYTES_MAX = 4 * 1024 * 1024
 #: Maximum size of a message from the guardian to a running shepherd. If the description of an attempt is larger, the
@@ -129,6 +134,8 @@ PING_S = 1.0
 PINGS_UNANSWERED_MAX = 4
 #: Maximum time that a guardian may take to start.
 GUARDIAN_START_S = 15.0
+#: Maximum time that the guardian of an earlier start may take to answer the node's connection.
+ADOPTION_S = 5.0
 #: Pause before a dead guardian is replaced. It doubles up to the maximum, and is reset after a minute without a death.
 RESTART_S_MIN = 0.05
 RESTART_S_MAX = 5.0

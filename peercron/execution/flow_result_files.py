@@ -30,21 +30,21 @@ _NESTING: Final = (dict, list, tuple)
 PARENT: Final = "/tmp"  # noqa: S108 - the folders in it have random names, and belong to the job's user
 
 
-def remove_left_files(outputs: str) -> None:
-    """Remove the result files that this node's attempts left behind because their shepherd was killed.
+def remove_left_files(records: str) -> None:
+    """Remove the result files that attempts left behind because their shepherd was killed.
 
-    `outputs` is the folder of this node's output files. Its path identifies the node.
+    `records` is the folder of this guardian's attempt records. Guardians with other folders may still run attempts.
     """
-    prefix = _prefix(outputs)
+    prefix = _prefix(records)
     with os.scandir(PARENT) as entries:
         left = [entry.path for entry in entries if entry.name.startswith(prefix)]
     for path in left:
         shutil.rmtree(path, ignore_errors=True)
 
 
-def _prefix(outputs: str) -> str:
-    """Return the name prefix of this node's folders. Nodes on one host share PARENT, so each has its own prefix."""
-    return f"peercron-result-{blake2b(os.fsencode(outputs), digest_size=6).hexdigest()}-"
+def _prefix(records: str) -> str:
+    """Return the name prefix of a guardian's folders. Guardians on one host share PARENT, so each has its own."""
+    return f"peercron-result-{blake2b(os.fsencode(records), digest_size=6).hexdigest()}-"
 
 
 class StepResult:
@@ -53,10 +53,10 @@ class StepResult:
     The files are in a folder that belongs to the job's user.
     """
 
-    def __init__(self, launch: Launch, outputs: str) -> None:
+    def __init__(self, launch: Launch, records: str) -> None:
         self._folder = ""
         if "results" in launch and not launch["worker"]:
-            self._folder = tempfile.mkdtemp(prefix=_prefix(outputs), dir=PARENT)
+            self._folder = tempfile.mkdtemp(prefix=_prefix(records), dir=PARENT)
             try:
                 self._write("results.json", launch["results"])
                 self._write("result", "")

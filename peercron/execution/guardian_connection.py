@@ -1,19 +1,27 @@
-"""The guardian as a child process of the node, and the node's end of the socket to it."""
+"""The guardian as a process, and the node's end of the socket to it."""
 
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 import os
+import signal
 import socket
 import subprocess
 import sys
+import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from peercron.execution.constants import GUARDIAN_START_S
-from peercron.execution.guardian_protocol import LineBuffer, LineTooLong, decode, encode
+from peercron.execution.constants import ADOPTION_S, GUARDIAN_START_S
+from peercron.execution.guardian_protocol import LineBuffer, LineTooLong, Options, decode, encode
+from peercron.execution.guardian_unit import read_credentials, request_guardian
+from peercron.execution.host_processes import Process, send_signal
+from peercron.execution.interfaces import ExecutionConfig
+from peercron.execution.leftover_processes import lock_holder
+from peercron.execution.linux import file_in_memory
 from peercron.host.open_files_limit import SOFT_AT_START
 
 log = logging.getLogger(__name__)
@@ -22,17 +30,22 @@ log = logging.getLogger(__name__)
 #: -I and -S, so it imports no code from PYTHONPATH, the working directory or .pth files, and starts in half the time.
 _PROGRAM = (
     "import sys; sys.path.append(sys.argv[1]); from peercron.execution.guardian.main import main;"
-    " main(sys.argv[2], int(sys.argv[3]), int(sys.argv[4]), int(sys.argv[5]))"
+    " main(sys.argv[2], int(sys.argv[3]), int(sys.argv[4]), int(sys.argv[5]), sys.argv[6])"
 )
 _ROOT = Path(__file__).resolve().parents[2]
+_DIED = "the guardian died while it started"
 
 
-def _spawn(data_dir: Path, node_name: str, channel: socket.socket, lock: int) -> subprocess.Popen[bytes]:
+def _command(config: ExecutionConfig, channel: socket.socket, lock: int, options: Options) -> list[str]:
     # The guardian does not use the argument `guardian-of-...`. It only shows the node's name in `ps`.
-    numbers = (channel.fileno(), lock, SOFT_AT_START)
-    arguments = (str(_ROOT), str(data_dir.resolve()), *map(str, numbers), f"guardian-of-{node_name}")
+    numbers = map(str, (channel.fileno(), lock, SOFT_AT_START))
+    arguments = (str(_ROOT), str(config.data_dir.resolve()), *numbers, json.dumps(options))
+    return [sys.executable, "-I", "-S", "-X", "utf8", "-c", _PROGRAM, *arguments, f"guardian-of-{config.node_name}"]
+
+
+def _spawn(config: ExecutionConfig, channel: socket.socket, lock: int, options: Options) -> subprocess.Popen[bytes]:
     return subprocess.Popen(
-        [sys.executable, "-I", "-S", "-X", "utf8", "-c", _PROGRAM, *arguments],
+        _command(config, channel, lock, options),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         pass_fds=(channel.fileno(), lock),
@@ -40,8 +53,39 @@ def _spawn(data_dir: Path, node_name: str, channel: socket.socket, lock: int) ->
     )
 
 
+def _start_in_unit(config: ExecutionConfig, channel: socket.socket, lock: int, options: Options) -> None:
+    assert config.guardian_socket is not None
+    credentials = file_in_memory(encode(read_credentials()))
+    try:
+        command = _command(config, channel, lock, options | {"credentials": credentials})
+        descriptors = (channel.fileno(), lock, credentials)
+        request_guardian(config.guardian_socket, config.data_dir.resolve(), command, descriptors)
+    finally:
+        os.close(credentials)
+
+
+class _UnrelatedProcess:
+    """A guardian that is not a child of this process. It has written its identity into the lock file of its folder."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._process: Process | None = None
+        self.pid = 0
+
+    async def identify(self) -> None:
+        self._process = await asyncio.to_thread(lock_holder, self._folder)
+        self.pid = self._process.pid if self._process else 0
+
+    def kill(self) -> None:
+        if self._process is not None:
+            send_signal(self._process, signal.SIGKILL)
+
+    def wait(self) -> None:
+        """Do nothing, because another process reaps the guardian. Its lock shows when it is dead."""
+
+
 class GuardianProcess(asyncio.Protocol):
-    """A running guardian. Create it with `start`.
+    """A running guardian. Create it with `start` or `adopt`.
 
     `on_message` gets each message from the guardian, except the initial "ready". `on_exit` is called once, when the
     guardian exits. It is not called if the guardian exits before it is ready.
@@ -49,7 +93,7 @@ class GuardianProcess(asyncio.Protocol):
 
     def __init__(
         self,
-        process: subprocess.Popen[bytes],
+        process: subprocess.Popen[bytes] | _UnrelatedProcess,
         on_message: Callable[[dict[str, Any]], None],
         on_exit: Callable[[], None],
     ) -> None:
@@ -57,7 +101,8 @@ class GuardianProcess(asyncio.Protocol):
         self._on_message = on_message
         self._on_exit = on_exit
         self._lines = LineBuffer()
-        self.ready = asyncio.get_running_loop().create_future()
+        #: Gets the message "ready".
+        self.ready: asyncio.Future[dict[str, Any]] = asyncio.get_running_loop().create_future()
         self._transport: asyncio.Transport | None = None
         self._unsent: list[bytes] = []
         self.disconnected = asyncio.Event()
@@ -65,35 +110,65 @@ class GuardianProcess(asyncio.Protocol):
     @classmethod
     async def start(
         cls,
-        data_dir: Path,
-        node_name: str,
+        config: ExecutionConfig,
+        folder: Path,
         lock: int,
         on_message: Callable[[dict[str, Any]], None],
         on_exit: Callable[[], None],
     ) -> GuardianProcess:
         """Start a guardian and return it when it is ready. Raises OSError or TimeoutError.
 
-        `lock` is the descriptor of the lock file, which this process has already locked. The guardian inherits the
-        descriptor, and this process closes its own copy.
+        `lock` is the descriptor of the lock file in `folder`, which this process has already locked. The guardian
+        inherits the descriptor, and this process closes its own copy.
         """
         own, guardians = socket.socketpair()
+        options = Options(folder=os.path.realpath(folder), outlives_node=config.guardian_outlives_node)  # noqa: ASYNC240
+        process: subprocess.Popen[bytes] | _UnrelatedProcess = _UnrelatedProcess(folder)
         try:
-            process = _spawn(data_dir, node_name, guardians, lock)
-        except OSError:
+            if config.guardian_socket is None:
+                process = _spawn(config, guardians, lock, options)
+            else:
+                await asyncio.to_thread(_start_in_unit, config, guardians, lock, options)
+        except BaseException:
             own.close()
             raise
         finally:
             guardians.close()
             os.close(lock)
-        own.setblocking(False)
-        loop = asyncio.get_running_loop()
-        _, guardian = await loop.create_unix_connection(lambda: cls(process, on_message, on_exit), sock=own)
-        try:
-            await asyncio.wait_for(guardian.ready, GUARDIAN_START_S)
-        except BaseException:
-            await guardian.kill()
-            raise
+        guardian = await cls(process, on_message, on_exit).connect(own, GUARDIAN_START_S)
+        if guardian.disconnected.is_set():
+            await guardian.wait()
+            raise OSError(_DIED)
         return guardian
+
+    @classmethod
+    async def adopt(
+        cls,
+        folder: Path,
+        channel: socket.socket,
+        on_message: Callable[[dict[str, Any]], None],
+        on_exit: Callable[[], None],
+    ) -> GuardianProcess:
+        """Return the guardian of an earlier start when it has listed its attempts. Kills it if it does not answer.
+
+        Raises OSError or TimeoutError.
+        """
+        return await cls(_UnrelatedProcess(folder), on_message, on_exit).connect(channel, ADOPTION_S)
+
+    async def connect(self, channel: socket.socket, timeout_s: float) -> GuardianProcess:
+        """Wait until the guardian is ready. Otherwise kill it, and raise OSError or TimeoutError."""
+        channel.setblocking(False)
+        await asyncio.get_running_loop().create_unix_connection(lambda: self, sock=channel)
+        try:
+            try:
+                await asyncio.wait_for(self.ready, timeout_s)
+            finally:
+                if isinstance(self._process, _UnrelatedProcess):
+                    await self._process.identify()
+        except BaseException:
+            await self.kill()
+            raise
+        return self
 
     @property
     def pid(self) -> int:
@@ -113,7 +188,18 @@ class GuardianProcess(asyncio.Protocol):
     async def kill(self) -> None:
         """Kill the guardian and wait until it is dead. Its shepherds then end their attempts."""
         self._process.kill()
+        if self._transport is not None and not self.pid:  # systemd has not started the guardian yet
+            self._transport.abort()
         await self.wait()
+
+    def detach(self) -> None:
+        """Close the connection, and let the guardian run on. `on_exit` is not called."""
+        self._on_exit = lambda: None
+        self._flush()
+        if self._transport is not None:
+            self._transport.close()
+            self._transport = None
+        threading.Thread(target=self._process.wait, name="reaps-guardian", daemon=True).start()
 
     async def wait(self) -> None:
         """Wait until the guardian has exited and was reaped."""
@@ -140,7 +226,7 @@ class GuardianProcess(asyncio.Protocol):
             if message.get("is") != "ready":
                 self._on_message(message)
             elif not self.ready.done():
-                self.ready.set_result(None)
+                self.ready.set_result(message)
         except Exception:
             log.exception("ignored an invalid message of the guardian")
 
@@ -150,4 +236,4 @@ class GuardianProcess(asyncio.Protocol):
         if self.ready.done() and not self.ready.cancelled():
             self._on_exit()
         elif not self.ready.done():
-            self.ready.set_exception(OSError("the guardian died while it started"))
+            self.ready.set_exception(OSError(_DIED))

@@ -2,6 +2,10 @@
 
 After an upgrade, a node of the last release may still run. If it has to restart its guardian, it starts the guardian
 of this release. So keys keep their names and meanings, and a new key must be optional.
+
+A node also adopts attempts from the guardian of the last release. On the new connection, that guardian sends "holds"
+for each attempt, "ended" for each result that it has kept, and then "ready" with ADOPTION_VERSION. The node sends it
+only "lease", "extend", "stop", "forget", "end_all", "close" and "ping".
 """
 
 from __future__ import annotations
@@ -10,6 +14,21 @@ import json
 from typing import Any, NotRequired, TypedDict, cast
 
 from peercron.execution.constants import LINE_BYTES_MAX
+
+#: Version of the messages between a node and the guardian of an earlier start. A node kills a guardian with a version
+#: that it does not know. So a release that raises the number must still speak the one before.
+ADOPTION_VERSION = 1
+
+
+class Options(TypedDict, total=False):
+    """How a guardian is to run. A node of release 0.3.0 passes none of these."""
+
+    #: See `guardian_folders`. Missing: the data directory.
+    folder: str
+    #: True: extended attempts go on when the node is gone.
+    outlives_node: bool
+    #: Only for a guardian in its own systemd unit: a descriptor with the node's credentials, in JSON: path -> text.
+    credentials: int
 
 
 class Launch(TypedDict):
@@ -56,6 +75,19 @@ class Launch(TypedDict):
     results: NotRequired[str]
     #: TERM and KILL come this much later than the lease says. The message `extend` raises the value. Missing: 0.
     lost_after_s: NotRequired[float]
+    #: What the next node must know to adopt the attempt. The guardian does not read it. Missing: not an attempt.
+    attempt: NotRequired[dict[str, Any]]
+
+
+class Holds(TypedDict):
+    """Describes an attempt to a node that adopts it. The attempt may be running, being ended, or ended."""
+
+    key: str
+    #: As in the launch.
+    attempt: dict[str, Any]
+    lost_after_s: float
+    #: True: the job has `on_disconnect = "keep"`.
+    keep: bool
 
 
 class Ended(TypedDict):
@@ -103,6 +135,7 @@ _OPTIONAL_TYPES: dict[str, type | tuple[type, ...]] = {
     "background": bool,
     "results": str,
     "lost_after_s": (int, float),
+    "attempt": dict,
 }
 assert _LAUNCH_TYPES.keys() | _OPTIONAL_TYPES.keys() == Launch.__annotations__.keys()
 

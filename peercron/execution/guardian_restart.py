@@ -7,7 +7,6 @@ import contextlib
 import logging
 import os
 from collections.abc import Awaitable, Callable
-from pathlib import Path
 from typing import Any
 
 from peercron.errors import DataDirError, DiskFull
@@ -22,7 +21,10 @@ from peercron.execution.constants import (
     RESTART_S_MIN,
 )
 from peercron.execution.guardian_connection import GuardianProcess
+from peercron.execution.guardian_folders import free_folder
+from peercron.execution.interfaces import ExecutionConfig
 from peercron.execution.leftover_processes import claim_guardian_lock, take_lock
+from peercron.execution.old_guardians import OldGuardians
 from peercron.host.full_disk_errors import disk_full
 
 log = logging.getLogger(__name__)
@@ -38,27 +40,28 @@ class GuardianNotStarted(OSError):
 
 
 class GuardianRestarter:
-    """Sends messages to the current guardian, and restarts it when needed.
+    """Sends messages to the current guardian, and restarts it when needed. Also reaches the adopted, old guardians.
 
     Args:
-        on_message: gets each message from the guardian about an attempt or a worker.
-        on_dead: is called when a guardian and all processes of its attempts are dead.
+        on_message: gets each message from any guardian about an attempt or a worker.
+        on_dead: is called when the current guardian and all processes of its attempts are dead.
         on_ready: is called when the replacement of a dead guardian is ready.
         is_needed: returns whether any attempt is running. The guardian is pinged only while this is true.
     """
 
     def __init__(
         self,
-        data_dir: Path,
-        node_name: str,
+        config: ExecutionConfig,
         *,
         on_message: Callable[[dict[str, Any]], None],
         on_dead: Callable[[], None],
         on_ready: Callable[[], None],
         is_needed: Callable[[], bool],
     ) -> None:
-        self._data_dir = data_dir
-        self._node_name = node_name
+        self._config, self._data_dir = config, config.data_dir
+        #: The folder of this node's own guardian; see `guardian_folders`.
+        self._folder = config.data_dir
+        self._old = OldGuardians(config.data_dir, on_message)
         self._on_message = on_message
         self._on_dead = on_dead
         self._on_ready = on_ready
@@ -78,14 +81,17 @@ class GuardianRestarter:
         return self._guardian.pid if self._guardian else None
 
     async def start(self) -> None:
-        """Wait until all processes of earlier guardians are dead, then start a new guardian.
+        """Wait until each attempt of an earlier guardian is adopted or dead, then start a new guardian.
 
         Raises DataDirError or GuardianNotStarted, or an OSError if the disk is full.
         """
         self._node_lock = await asyncio.to_thread(self._take_node_lock)
         try:
+            await self._old.adopt()
+            self._folder = await asyncio.to_thread(free_folder, self._data_dir, self._old.folders)
             await self._start_guardian()
         except BaseException as error:
+            self._old.detach()
             os.close(self._node_lock)
             self._node_lock = -1
             if isinstance(error, DataDirError) and not isinstance(error, DiskFull):
@@ -101,6 +107,8 @@ class GuardianRestarter:
 
         In that case, `on_ready` is called when the next guardian is ready.
         """
+        if self._old.send(message):
+            return True
         if self._guardian is None:
             return False
         self._guardian.send(message)
@@ -108,8 +116,23 @@ class GuardianRestarter:
         return True
 
     async def close(self, grace_s: float) -> None:
-        """End all attempts and the guardian, and wait until all of their processes are dead."""
+        """End all attempts and guardians, and wait until all of their processes are dead."""
         self._closing.set()
+        await asyncio.gather(self._close_own(grace_s), self._old.close(grace_s))
+        self._release_node_lock()
+
+    async def detach(self) -> None:
+        """Disconnect from all guardians. They go on with their extended attempts, and wait for the next node."""
+        self._closing.set()
+        if self._replacing is not None:
+            await self._replacing
+        if self._guardian is not None:
+            self._guardian.detach()
+            self._guardian = None
+        self._old.detach()
+        self._release_node_lock()
+
+    async def _close_own(self, grace_s: float) -> None:
         if self._replacing is not None:
             await self._replacing
         if (guardian := self._guardian) is not None:
@@ -119,6 +142,9 @@ class GuardianRestarter:
             await guardian.kill()
         if self._node_lock >= 0:
             await self._clean_up()
+
+    def _release_node_lock(self) -> None:
+        if self._node_lock >= 0:
             os.close(self._node_lock)
             self._node_lock = -1
 
@@ -142,9 +168,9 @@ class GuardianRestarter:
     # Replacing a guardian.
 
     async def _start_guardian(self) -> None:
-        lock = await asyncio.to_thread(claim_guardian_lock, self._data_dir)
+        lock = await asyncio.to_thread(claim_guardian_lock, self._folder)
         self._guardian = await GuardianProcess.start(
-            self._data_dir, self._node_name, lock, self._handle_message, self._on_guardian_exit
+            self._config, self._folder, lock, self._handle_message, self._on_guardian_exit
         )
         self._started_at = asyncio.get_running_loop().time()
 
@@ -180,7 +206,7 @@ class GuardianRestarter:
 
     async def _clean_up(self) -> None:
         """Wait until all processes of the dead guardian's attempts are dead, then call `on_dead`."""
-        os.close(await asyncio.to_thread(claim_guardian_lock, self._data_dir))
+        os.close(await asyncio.to_thread(claim_guardian_lock, self._folder))
         self._on_dead()
 
     async def _retry(self, step: Callable[[], Awaitable[None]]) -> None:

@@ -1,4 +1,4 @@
-"""Makes sure that no process of an earlier guardian is alive before a new guardian starts.
+"""Makes sure that no process of an earlier guardian is alive, unless the node has adopted that guardian.
 
 The guardian runs each attempt under a child process, a shepherd. The guardian and all shepherds share one file lock. A
 shepherd exits only when its attempt's processes are dead, so a free lock normally means that nothing is left.
@@ -28,20 +28,22 @@ from peercron.execution.termination import KillBackoff
 LOCK_NAME = "guardian.lock"
 
 
-def claim_guardian_lock(data_dir: Path) -> int:
-    """Wait for the end of all processes of earlier guardians, and kill those that do not end in time.
+def claim_guardian_lock(folder: Path, wait_s: float | None = None) -> int:
+    """Wait for the end of all processes of the guardian in a folder, and kill those that do not end in time.
+
+    `wait_s` is the time that they get. None: as `self_ending_s` says.
 
     Returns the descriptor of the lock file, which is locked. This function blocks, so call it in a thread. Raises
     DataDirError if a process cannot be killed.
     """
-    lock = os.open(data_dir / LOCK_NAME, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    lock = os.open(folder / LOCK_NAME, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
-        if not take_lock(lock, _grace_s(data_dir) + LEFTOVER_KILL_S):
-            _kill_lock_holder(lock)
-            kill_recorded(data_dir / "attempts")
+        if not take_lock(lock, self_ending_s(folder) if wait_s is None else wait_s):
+            _kill_lock_holder(folder)
+            kill_recorded(folder / "attempts")
             if not take_lock(lock, LEFTOVER_KILL_S):
-                raise DataDirError(f"{data_dir}: a process of an earlier start holds {LOCK_NAME} and cannot be killed")
-        kill_recorded(data_dir / "attempts")
+                raise DataDirError(f"{folder}: a process of an earlier start holds {LOCK_NAME} and cannot be killed")
+        kill_recorded(folder / "attempts")
     except BaseException:
         os.close(lock)
         raise
@@ -66,21 +68,38 @@ def _sleep(seconds: float) -> None:
     threading.Event().wait(seconds)
 
 
-def _grace_s(data_dir: Path) -> float:
-    """Return how long the attempts of earlier guardians may take to end by themselves."""
-    graces = [record.grace_s for record in _read_records(data_dir / "attempts").values() if record]
+def is_locked(folder: Path) -> bool:
+    """Return whether the guardian in a folder, or one of its shepherds, is alive."""
+    lock = os.open(folder / LOCK_NAME, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        return not take_lock(lock, 0.0)
+    finally:
+        os.close(lock)
+
+
+def self_ending_s(folder: Path) -> float:
+    """Return how long the attempts of an earlier guardian may take to end by themselves."""
+    return _grace_s(folder) + LEFTOVER_KILL_S
+
+
+def _grace_s(folder: Path) -> float:
+    graces = [record.grace_s for record in _read_records(folder / "attempts").values() if record]
     return min(max(graces, default=0.0), LEFTOVER_GRACE_S_MAX)
 
 
-def _kill_lock_holder(lock: int) -> None:
-    """Kill the guardian named in the lock file, if its pid still belongs to the same process."""
-    try:
-        pid, start, boot = os.pread(lock, 256, 0).decode().split()
-        holder = find_by_identity((int(pid), int(start)))
-    except ValueError:
-        return
-    if holder and boot == boot_id():
+def _kill_lock_holder(folder: Path) -> None:
+    if holder := lock_holder(folder):
         send_signal_to_all([holder], signal.SIGKILL)
+
+
+def lock_holder(folder: Path) -> Process | None:
+    """Return the guardian named in the lock file, if its pid still belongs to the same process."""
+    try:
+        pid, start, boot = (folder / LOCK_NAME).read_bytes().decode().split()
+        holder = find_by_identity((int(pid), int(start)))
+    except (OSError, ValueError):
+        return None
+    return holder if boot == boot_id() else None
 
 
 def kill_recorded(folder: Path) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import math
 from base64 import b64encode
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 from urllib.parse import quote
@@ -28,6 +28,8 @@ log = logging.getLogger(__name__)
 
 
 _LATE_LEASE = reasons.not_started(reasons.NO_LEASE)
+#: The fields of `AttemptSpec` that a guardian keeps for the next node, which may be of the next release.
+_KNOWN_AFTER_ADOPTION = ("run_id", "token", "attempt", "job_key", "slot_ms", "timeout_ms", "kill_grace_ms")
 
 
 def file_stem(run_id: str, token: int) -> str:
@@ -49,6 +51,8 @@ class _RunningAttempt:
     #: True: the guardian was asked to end the attempt.
     is_ending: bool = False
     lost_after_s: float = 0.0
+    #: True: the guardian of an earlier start has the attempt.
+    is_adopted: bool = False
 
     @property
     def is_with_guardian(self) -> bool:
@@ -58,7 +62,7 @@ class _RunningAttempt:
 class CommandAttempts:
     """Passes attempts to the guardian, and the guardian's reports to the callbacks.
 
-    `on_started`, `on_finished` and `on_prepared` are called in the event loop and must not raise.
+    The callbacks are called in the event loop and must not raise. `on_adopted` also gets the attempt's `lost_after_s`.
     """
 
     def __init__(
@@ -68,17 +72,20 @@ class CommandAttempts:
         on_started: Callable[[AttemptSpec, int], None],
         on_finished: Callable[[AttemptResult], None],
         on_prepared: Callable[[AttemptSpec], None],
+        on_adopted: Callable[[AttemptSpec, float], None],
     ) -> None:
         self._clock = clock
         self._on_started = on_started
         self._on_finished = on_finished
         self._on_prepared = on_prepared
+        self._on_adopted = on_adopted
         self._running: dict[str, _RunningAttempt] = {}
+        #: Ended attempts whose result a guardian may still keep.
+        self._kept: set[tuple[str, int]] = set()
         self._lease = {"do": "lease", "stop_at": -math.inf, "kill_at": -math.inf}
         self._lease_sent = False
         self.guardian = GuardianRestarter(
-            config.data_dir,
-            config.node_name,
+            config,
             on_message=self._handle_message,
             on_dead=self._on_guardian_dead,
             on_ready=self._on_guardian_ready,
@@ -136,6 +143,20 @@ class CommandAttempts:
             if attempt.is_with_guardian:
                 self.guardian.send({"do": "extend", "key": key, "lost_after_s": lost_after_s})
 
+    def forget(self, run_id: str, token: int) -> None:
+        if (run_id, token) in self._kept:
+            self._kept.remove((run_id, token))
+            self.guardian.send({"do": "forget", "key": file_stem(run_id, token)})
+
+    async def detach(self, grace_s: float, wait_until: Callable[[Callable[[], bool]], Awaitable[None]]) -> None:
+        """End all but the extended attempts, and leave these to their guardians."""
+        extended = {key for key, each in self._running.items() if each.lost_after_s and each.is_with_guardian}
+        self._prepare_end(reasons.NODE_STOPPED, [key for key in self._running if key not in extended])
+        self.guardian.send({"do": "detach", "reason": reasons.NODE_STOPPED, "grace_s": grace_s})
+        await wait_until(lambda: all(key in extended or each.is_adopted for key, each in self._running.items()))
+        await self.guardian.detach()
+        self._running.clear()
+
     def end_unextended(self, reason: str) -> None:
         """End the attempts that are not extended, with the same exception as `end_all`."""
         self._prepare_end(reason, [key for key, attempt in self._running.items() if not attempt.lost_after_s])
@@ -181,25 +202,36 @@ class CommandAttempts:
     def _on_guardian_dead(self) -> None:
         self.workers.on_guardian_dead()
         for key, attempt in tuple(self._running.items()):
-            if attempt.is_with_guardian:
+            if attempt.is_with_guardian and not attempt.is_adopted:
                 self._end(key, AttemptState.LOST, reasons.GUARDIAN_DIED)
 
     def _handle_message(self, message: dict[str, Any]) -> None:
         if self.workers.handle_message(message):
             return
         attempt = self._running.get(message["key"])
-        if attempt is None:
+        if message["is"] == "holds":
+            self._adopt(message)
+        elif attempt is None:
             log.error("ignored a report of the guardian about an unknown attempt: %s", message["key"])
         elif message["is"] == "started":
             self._on_started(attempt.spec, message["started_ms"])
+        elif message["is"] == "gone":
+            self._end(message["key"], AttemptState.LOST, reasons.GUARDIAN_DIED)
         elif message["is"] == "held":
             self._on_prepared(attempt.spec)
         elif message["is"] == "ended":  # other kinds are ignored: a newer guardian may send unknown ones
             result = _result(attempt.spec, message)
-            if result.never_started and result.reason == _LATE_LEASE and not attempt.is_ending:
+            if result.never_started and result.reason == _LATE_LEASE and not (attempt.is_ending or attempt.is_adopted):
                 attempt.waits_for_lease = True  # this machine is so busy that the lease was renewed too late
             else:
                 self._finish(message["key"], result)
+
+    def _adopt(self, holds: dict[str, Any]) -> None:
+        """Take over an attempt of an earlier start. Its spec lacks task and variables: it never starts again."""
+        known = {name: holds["attempt"][name] for name in _KNOWN_AFTER_ADOPTION}
+        spec = AttemptSpec(**known, task=CommandTask(), env={}, keep_on_disconnect=holds["keep"])
+        self._running[holds["key"]] = _RunningAttempt(spec, None, lost_after_s=holds["lost_after_s"], is_adopted=True)
+        self._on_adopted(spec, holds["lost_after_s"])
 
     def _end(self, key: str, outcome: AttemptState, reason: str, *, never_started: bool = False) -> None:
         """Report the end of an attempt that no guardian will report."""
@@ -209,7 +241,8 @@ class CommandAttempts:
         self._finish(key, replace(result, never_started=never_started))
 
     def _finish(self, key: str, result: AttemptResult) -> None:
-        del self._running[key]
+        if self._running.pop(key).lost_after_s:
+            self._kept.add((result.run_id, result.token))
         self._on_finished(result)
 
 
@@ -234,6 +267,7 @@ def _launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, 
         processes=spec.processes_max or PROCESSES_MAX,
         memory=task.memory_max_bytes,
         background=command.background is Background.KEEP,
+        attempt={name: getattr(spec, name) for name in _KNOWN_AFTER_ADOPTION},
     )
     if spec.payload is not None and isinstance(task, CommandTask):
         launch["input"] = b64encode(spec.payload).decode()

@@ -12,6 +12,7 @@ from peercron.execution.constants import PROCESS_NAMES_MAX
 DEADLINE_PASSED: Final = "its deadline passed"
 GUARDIAN_DIED: Final = "the guardian of the node died"
 LEASE_ENDED: Final = "the node's lease ended"
+NODE_DIED: Final = "the node died"
 NODE_STOPPED: Final = "the node was stopped"
 NODE_STOPPING: Final = "the node is stopping"
 #: Do not reword this text. The node looks for it in the reports of its guardian, which may be of a newer release.

@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 
 
 class Supervisor:
-    """Runs the attempts of a node. It uses one event loop and one guardian process.
+    """Runs the attempts of a node. It uses one event loop and one guardian, and those of earlier starts.
 
     The callbacks are called in that loop, but never while `launch`, `release` or `stop` runs. `on_started` gets the run
     id, the token and the start time in ms; `on_finished` gets the result.
@@ -58,7 +58,9 @@ class Supervisor:
         self._on_started = on_started
         self._on_finished = on_finished
         self._clock = clock
-        self._commands = CommandAttempts(config, clock, self._handle_start, self._handle_result, self._handle_prepared)
+        self._commands = CommandAttempts(
+            config, clock, self._handle_start, self._handle_result, self._handle_prepared, self._handle_adopted
+        )
         self._calls = HttpAttempts(clock, self._handle_start, self._handle_result, self._outputs)
         self._running: dict[tuple[str, int], AttemptSpec] = {}
         self._ended: dict[tuple[str, int], None] = {}
@@ -72,6 +74,11 @@ class Supervisor:
         #: Set by the node. Called in the event loop with (run id, token) when an attempt begins to wait for `release`.
         self.on_ready: Callable[[str, int], None] = lambda _run_id, _token: None
         self._attempt_ended = asyncio.Event()
+        self._outlives_node = config.guardian_outlives_node
+        self._adopted: set[tuple[str, int]] = set()
+        #: Results of adopted attempts that wait for the first lease. Before it, the node's state may be too old to
+        #: report them. None: results wait no more.
+        self._early_results: list[AttemptResult] | None = []
         self._closing = False
         self._ended_since_pruning = 0
         self._pruning: asyncio.Task[None] | None = None
@@ -92,7 +99,9 @@ class Supervisor:
         return self._commands.guardian.guardian_pid
 
     async def start(self) -> None:
-        """Wait until all processes of earlier guardians are dead, then start a new guardian.
+        """Adopt the extended attempts of earlier starts, wait until all others are dead, and start a new guardian.
+
+        Adopted attempts are in `running` like all others. Their results are reported after the first `set_lease`.
 
         Raises DataDirError if another node uses the data directory, or if this process cannot write there. Raises
         GuardianNotStarted, an OSError, if a process cannot be killed or the guardian does not start.
@@ -151,7 +160,10 @@ class Supervisor:
 
         At `stop_at_monotonic_s`, the attempts that depend on the lease are ended: processes get TERM, and HTTP and TCP
         calls are cancelled. At `kill_at_monotonic_s`, the remaining processes get KILL.
+
+        The lease also applies to adopted attempts. So it must be that of a session which has adopted them in the log.
         """
+        self._report_early_results()
         self._commands.set_lease(stop_at_monotonic_s, kill_at_monotonic_s)
         self._calls.set_lease(stop_at_monotonic_s)
 
@@ -180,6 +192,7 @@ class Supervisor:
     def forget(self, run_id: str, token: int) -> None:
         """Drop the result of an attempt, now or when it ends. Call this when the log has ended the attempt."""
         self._unforgotten.discard((run_id, token))
+        self._commands.forget(run_id, token)
 
     async def end_unextended(self, reason: str) -> None:
         """End the attempts that end with the lease, and wait until they are dead. Call this when the session was lost.
@@ -197,10 +210,32 @@ class Supervisor:
 
         Processes get TERM first. Those that do not exit get KILL after their grace period, or at their KILL deadline.
         """
+        self._report_early_results()
         self._end_held(AttemptState.LOST, reason, list(self._ready))
         self._commands.end_all(reason)
         self._calls.end_all(reason)
         await self._wait_until(lambda: all(spec.outlives_session for spec in self._running.values()))
+
+    def ends_with_node(self) -> bool:
+        """Return whether `detach` would end any attempt."""
+        return any(
+            not self._outlives_node or key not in self._extended or isinstance(spec.task, HttpTask | TcpTask)
+            for key, spec in self._running.items()
+        )
+
+    async def detach(self, grace_s: float) -> None:
+        """Like `close`, but leave the extended commands and job classes to their guardians, for the next node."""
+        if not self._outlives_node:
+            await self.close(grace_s)
+            return
+        self._closing = True
+        self._commands.workers.close()
+        self._end_held(AttemptState.LOST, reasons.NODE_STOPPED, list(self._ready))
+        await self._calls.close()
+        await self._commands.detach(grace_s, self._wait_until)
+        await asyncio.sleep(0)  # `_handle_result` has scheduled the last reports
+        if self._pruning is not None:
+            await self._pruning
 
     async def close(self, grace_s: float) -> None:
         """End everything, and wait until all attempts are dead and reported.
@@ -210,6 +245,7 @@ class Supervisor:
         self._closing = True
         self._commands.workers.close()
         self._end_held(AttemptState.LOST, reasons.NODE_STOPPED, list(self._ready))
+        self._report_early_results()
         self._commands.end_all(reasons.NODE_STOPPED)
         await self._calls.close()
         await self._commands.guardian.close(grace_s)
@@ -237,6 +273,17 @@ class Supervisor:
         """
         path = self._outputs / f"{file_stem(run_id, token)}.log"
         return path if path.is_file() and path.stat().st_size else None
+
+    def _handle_adopted(self, spec: AttemptSpec, lost_after_s: float) -> None:
+        key = (spec.run_id, spec.token)
+        self._running[key], self._extended[key] = spec, lost_after_s
+        self._unforgotten.add(key)
+        self._adopted.add(key)
+
+    def _report_early_results(self) -> None:
+        results, self._early_results = self._early_results, None
+        for result in results or ():
+            self._handle_result(result)
 
     def _handle_prepared(self, spec: AttemptSpec) -> None:
         key = (spec.run_id, spec.token)
@@ -282,6 +329,9 @@ class Supervisor:
             log.exception("internal error at the start of run %s, fencing token %d", spec.run_id, spec.token)
 
     def _handle_result(self, result: AttemptResult) -> None:
+        if self._early_results is not None and (result.run_id, result.token) in self._adopted:
+            self._early_results.append(result)
+            return
         # The reason may quote a job's exception or a server's answer, which can contain invalid Unicode.
         result = replace(result, reason=without_surrogates(result.reason))
         asyncio.get_running_loop().call_soon(self._finish, result)
@@ -291,6 +341,8 @@ class Supervisor:
         del self._running[key]
         self._ready.pop(key, None)
         self._extended.pop(key, None)
+        if key not in self._unforgotten:
+            self._commands.forget(*key)
         self._ended[key] = None
         if len(self._ended) > ENDED_REMEMBERED_MAX:
             oldest = next(iter(self._ended))

@@ -156,7 +156,7 @@ def _import_jobs(module: str) -> dict[str, Any]:
 
 async def _run(job: type[Job], work: dict[str, Any], shepherd: ShepherdSocket) -> int:
     loop = asyncio.get_running_loop()
-    client = ClusterClient(os.environ, work["ca"])
+    client = ClusterClient(os.environ, work["ca"], waits_for_cluster=work.get("waits_for_cluster", False))
     context = context_from(os.environ, work, client)
     task = loop.create_task(perform(job, context))
 

@@ -108,6 +108,8 @@ class WorkerPool:
             "checkpoint": spec.checkpoint.decode(),
             "ca": self._ca,
             "application": os.environ.get(APPLICATION, ""),
+            # An attempt that is meant to work without the cluster must not hang in a call to it.
+            "waits_for_cluster": not spec.outlives_session,
         }
         if spec.payload is not None:
             work |= {"payload": b64encode(spec.payload).decode(), "payload_type": spec.payload_type}

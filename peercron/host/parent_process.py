@@ -18,21 +18,22 @@ WAIT_VARIABLE: Final = "PEERCRON_PARENT_STARTS"
 _PR_SET_PDEATHSIG: Final = 1
 
 
-def end_with_parent(environ: MutableMapping[str, str]) -> None:
+def end_with_parent(environ: MutableMapping[str, str]) -> bool:
     """Let the kernel send SIGTERM to this process when its parent ends. VARIABLE contains the parent's process id.
 
-    Without the variable, nothing happens. The variable is removed, because jobs inherit the environment.
+    Without the variable, does nothing and returns False. It is removed, because jobs inherit the environment.
 
     Raises:
         SystemExit: the parent has ended already.
     """
     parent = environ.pop(VARIABLE, "")
     if not parent:
-        return
+        return False
     with suppress(AttributeError, OSError):  # not Linux
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
     if str(os.getppid()) != parent:
         raise SystemExit(0)
+    return True
 
 
 def wait_for_parent(environ: MutableMapping[str, str]) -> None:

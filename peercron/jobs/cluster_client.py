@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
+import math
 import os
 from collections.abc import Mapping
 from datetime import UTC, datetime
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 
 #: Timeout of one request.
 REQUEST_S: Final = 6.0
-#: How long a checkpoint is retried while the cluster has no leader.
+#: How long a checkpoint is retried while the cluster has no leader, if the attempt does not wait for its cluster.
 RETRY_S: Final = 30.0
 #: The first and the longest pause between two tries.
 PAUSE_S_MIN: Final = 0.05
@@ -31,9 +32,13 @@ class ClusterClient:
     """Stores the checkpoints of one attempt, and creates the clients for its job class. See `jobs.context.Reach`.
 
     `environ` holds the attempt's PEERCRON_* variables. `ca` is the path of a CA file, or empty.
+
+    With `waits_for_cluster`, all calls are repeated while the node restarts or there is no leader. They need no time
+    limit, because the guardian ends the attempt if the cluster stays away for longer than its `lost_after`.
     """
 
-    def __init__(self, environ: Mapping[str, str], ca: str) -> None:
+    def __init__(self, environ: Mapping[str, str], ca: str, *, waits_for_cluster: bool = False) -> None:
+        self._retry_s = math.inf if waits_for_cluster else RETRY_S
         self._url, self._credential, self._ca = environ["PEERCRON_URL"], environ["PEERCRON_TOKEN"], ca or None
         self._run_path = f"/v1/runs/{quote(environ['PEERCRON_RUN_ID'], safe='')}"
         self._token = int(environ["PEERCRON_FENCING_TOKEN"])
@@ -45,16 +50,17 @@ class ClusterClient:
             "label": f"{environ['PEERCRON_NODE']}/{os.getpid()}",
             "ca_file": self._ca,
             "attempt": (environ["PEERCRON_RUN_ID"], self._token),
+            "waits_for_cluster": waits_for_cluster,
         }
 
     async def checkpoint(self, data: str) -> None:
-        """Store a checkpoint. While there is no leader, retry for up to RETRY_S, and then raise NoLeader.
+        """Store a checkpoint. Retries while the node does not answer or has no leader; may then raise NoLeader.
 
         Retrying is safe, because storing the same value twice does no harm.
         """
         body = f'{{"token":{self._token},"data":{data}}}'.encode()
         clock, pause_s = SystemClock(), PAUSE_S_MIN
-        until_s = clock.monotonic() + RETRY_S
+        until_s = clock.monotonic() + self._retry_s
         while True:
             try:
                 await asyncio.to_thread(self._post, f"{self._run_path}:checkpoint", body)

@@ -156,7 +156,7 @@ class RunContext(_FactsAsAttributes):
         Raises:
             LeaseLost: the cluster no longer counts this attempt as running. Another one may have begun, so stop.
             ValueError, TypeError: the value is not JSON, or longer than CHECKPOINT_BYTES_MAX.
-            NoLeader: every try to store the value failed, for example because the cluster has no leader.
+            NoLeader: no leader for 30 s. Only in mode slice or with `on_disconnect = "keep"`; other attempts wait.
             Refused: the cluster refused the checkpoint.
         """
         await self.reach.checkpoint(_encode(value))

@@ -14,6 +14,7 @@ from peercron.consensus.file_operations import Disk, FolderDisk
 from peercron.consensus.journal import TAIL_ENTRIES_MAX
 from peercron.consensus.snapshotter import SNAPSHOT_JOURNAL_BYTES
 from peercron.consensus.transport import Listener, PeerAdmission, Transport
+from peercron.execution import guardian_unit
 from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, Executor
 from peercron.execution.supervisor import Supervisor
@@ -127,8 +128,10 @@ class NodeDependencies:
             ca=settings.tls_ca,
             running_max=min(settings.runs_max + RUNNING_MAX, RUNNING_MAX_MAX),
             output_bytes_max=settings.output_bytes_max,
+            guardian_socket=settings.guardian_socket,
+            guardian_outlives_node=not settings.has_parent,
         )
-        return Supervisor(config, self.clock, on_started, on_finished)
+        return Supervisor(guardian_unit.checked(config), self.clock, on_started, on_finished)
 
     def prober(self) -> ProberProtocol:
         """Return the object that runs the probes of health checks."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -230,7 +230,7 @@ class Node:
     # Methods that start and stop the node.
 
     async def start(self) -> None:
-        """Wait until all attempts from earlier starts of this node are dead, then connect to the cluster.
+        """Wait until each attempt from earlier starts of this node is adopted or dead, then connect to the cluster.
 
         Raises:
             OSError: the node cannot listen on its address.
@@ -259,11 +259,12 @@ class Node:
         """Accept connections of members at one more address of this host. Raises OSError if it cannot listen there."""
         await self._network.listen(host, split_address(self.settings.self_address)[1])
 
-    async def stop(self, *, leave: bool = False) -> None:
+    async def stop(self, *, leave: bool = False, restart: bool = False) -> None:
         """Take no new runs, hand leadership over, wait for the attempts, end them and the session, and close all.
 
         Args:
             leave: also leave the cluster.
+            restart: leave the attempts that have a `lost_after` to the guardian, for the next process of this node.
         """
         expelled = bool(self.membership.own.expelled)
         self._reconciler.stopping = self.slices.stopping = True
@@ -273,17 +274,24 @@ class Node:
         else:
             await self.sessions.mark_stopping()
             await self.leadership.hand_over()
-            await self._wait_for_attempts()
-        grace_s = self.settings.timers.kill_ms / 1000
+            if restart:
+                await self._reconciler.prepare_restart()
+            await self._wait_for_attempts(
+                self.supervisor.ends_with_node if restart else lambda: self.supervisor.running
+            )
+        end_attempts = self.supervisor.detach if restart and not expelled else self.supervisor.close
+        grace_s, are_dead = self.settings.timers.kill_ms / 1000, True
         try:
             async with asyncio.timeout(grace_s + STOP_S):
-                await self.supervisor.close(grace_s)
+                await end_attempts(grace_s)
         except TimeoutError:
             log.exception("attempts_not_ended")  # the guardian kills these attempts when this process is gone
+            are_dead = False
         if not self.membership.own.expelled:  # the cluster ignores reports of an expelled node
             await self._reconciler.settle(HANDOVER_S)
             await self.slices.settle(HANDOVER_S)
-            await self.sessions.leave()
+            if are_dead:  # otherwise the session must expire, so that their runs move only after the lease
+                await self.sessions.leave()
             if leave:
                 await self._leave_cluster()
         elif self.membership.own.expelled_code in FINAL:
@@ -304,12 +312,12 @@ class Node:
         await self.history.close()
         self._data_dir.close()
 
-    async def _wait_for_attempts(self) -> None:
+    async def _wait_for_attempts(self, are_left: Callable[[], object]) -> None:
         """Give the running attempts `stop_wait` to finish. If they were killed now, others would repeat the work."""
         ends = (self.hurry, self.failed, self.membership.own.ended)
         with suppress(TimeoutError):
             async with asyncio.timeout(self.settings.stop_wait_ms / 1000):
-                while self.supervisor.running and not any(end.is_set() for end in ends):  # noqa: ASYNC110 - no event
+                while are_left() and not any(end.is_set() for end in ends):  # noqa: ASYNC110 - no event
                     await asyncio.sleep(POLL_S)
 
     async def _leave_cluster(self) -> None:

@@ -1,4 +1,4 @@
-"""The systemd unit is valid, and uses only existing settings."""
+"""The systemd units are valid, and use only existing settings."""
 
 from __future__ import annotations
 
@@ -11,9 +11,12 @@ from pathlib import Path
 import pytest
 
 from peercron.config.fields import FIELDS
+from peercron.execution.guardian import activation
 
 FOLDER = Path(__file__).resolve().parents[2] / "deploy" / "systemd"
 UNIT = (FOLDER / "peercron.service").read_text(encoding="utf-8")
+GUARDIAN = (FOLDER / "peercron-guardian@.service").read_text(encoding="utf-8")
+SOCKET = (FOLDER / "peercron-guardian.socket").read_text(encoding="utf-8")
 PROGRAM = "/opt/peercron/bin/python"
 VARIABLE = re.compile(r"^#?(?:Environment=)?(PEERCRON_\w+)=", re.MULTILINE)
 
@@ -28,15 +31,18 @@ def installed(tmp_path: Path, unit: str = UNIT, drop_in: str = "") -> Path:
     """Write the unit as it would be installed, but with the Python that runs this test."""
     path = tmp_path / "peercron.service"
     path.write_text(unit.replace(PROGRAM, sys.executable))
-    if drop_in:
-        (tmp_path / "peercron.service.d").mkdir()
-        (tmp_path / "peercron.service.d" / drop_in).write_text((FOLDER / drop_in).read_text(encoding="utf-8"))
+    (tmp_path / "peercron-guardian.socket").write_text(SOCKET)
+    (tmp_path / "peercron-guardian@.service").write_text(GUARDIAN.replace(PROGRAM, sys.executable))
+    for name in ("peercron.service.d", "peercron-guardian@.service.d") if drop_in else ():
+        (tmp_path / name).mkdir()
+        (tmp_path / name / drop_in).write_text((FOLDER / drop_in).read_text(encoding="utf-8"))
     return path
 
 
 @pytest.mark.parametrize("drop_in", ["", "jobs-unconfined.conf"])
 def test_systemd_accepts_the_unit(tmp_path: Path, drop_in: str) -> None:
-    result = analyze("verify", str(installed(tmp_path, drop_in=drop_in)))
+    installed(tmp_path, drop_in=drop_in)
+    result = analyze("verify", *(str(path) for path in tmp_path.iterdir() if path.is_file()))
     assert (result.returncode, result.stderr) == (0, "")
 
 
@@ -54,6 +60,20 @@ def test_the_unit_starts_a_node_that_notifies_systemd() -> None:
 def test_jobs_get_the_usual_umask_and_a_reload_does_not_restart_the_node() -> None:
     assert "\nUMask=0022\n" in UNIT
     assert "\nExecReload=/bin/kill -HUP $MAINPID\n" in UNIT
+
+
+def test_jobs_outlive_a_restart_of_the_node_but_not_its_stop() -> None:
+    assert "\nRestartKillSignal=SIGUSR2\n" in UNIT
+    assert "\nWants=peercron-guardian.socket\n" in UNIT
+    assert "\nStopWhenUnneeded=yes\n" in SOCKET
+    assert "[Install]" not in SOCKET + GUARDIAN
+    links = re.findall(r"^(?:PartOf|BindsTo|Requires|Wants|StopPropagatedFrom)=.*", GUARDIAN, re.MULTILINE)
+    assert links == ["PartOf=peercron-guardian.socket"]
+
+
+def test_the_units_name_the_same_socket_and_an_existing_module() -> None:
+    assert re.findall(r"PEERCRON_GUARDIAN_SOCKET=(.*)", UNIT) == re.findall(r"ListenStream=(.*)", SOCKET)
+    assert f"\nExecStart={PROGRAM} -I -m {activation.__name__}\n" in GUARDIAN
 
 
 def test_a_new_cluster_starts_closed() -> None:

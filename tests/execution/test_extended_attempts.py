@@ -9,6 +9,7 @@ import signal
 import pytest
 
 from peercron.clock import SystemClock
+from peercron.core.limits import LOST_AFTER_MS_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import TcpTask
 from peercron.execution import reasons
@@ -26,6 +27,13 @@ async def test_the_lease_ends_an_extended_command_later_and_a_value_is_never_low
     assert (await node.result(plain)).reason == reasons.LEASE_ENDED
     assert (await node.result(extended)).reason == reasons.LEASE_ENDED
     assert SystemClock().monotonic() >= kill_at + 0.8
+
+
+async def test_the_longest_value_works(node: Harness) -> None:
+    node.lease(60, 60)
+    key = node.launch("sleep 0.2")
+    node.supervisor.extend(*key, LOST_AFTER_MS_MAX / 1000)
+    assert (await node.result(key)).outcome is AttemptState.SUCCEEDED
 
 
 async def test_the_shepherds_of_a_hung_guardian_keep_the_extended_deadline(node: Harness) -> None:

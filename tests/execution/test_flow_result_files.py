@@ -75,7 +75,7 @@ async def test_the_result_files_belong_to_the_user_of_the_job_and_are_removed(no
     task = CommandTask(shell="cat $PEERCRON_RESULTS >> $PEERCRON_RESULT; echo $PEERCRON_RESULT", user="nobody")
     ended = await node.run(task, results=EARLIER)
     assert json.loads(ended.result) == json.loads(EARLIER)
-    assert _prefix(str(node.data_dir / "output")) in ended.output_tail
+    assert _prefix(str(node.data_dir / "attempts")) in ended.output_tail
     assert left_folders(node) == []
 
 

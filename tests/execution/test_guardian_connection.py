@@ -15,6 +15,7 @@ import peercron
 from peercron.execution import guardian_connection, guardian_protocol
 from peercron.execution.constants import GUARDIAN_START_S
 from peercron.execution.guardian_connection import GuardianProcess
+from peercron.execution.interfaces import ExecutionConfig
 from peercron.host.open_files_limit import SOFT_AT_START
 from tests.manual_time_loop import call_at_once, run_in_manual_time
 
@@ -117,14 +118,14 @@ class SilentProcess:
 def test_a_guardian_that_does_not_get_ready_in_time_is_killed(monkeypatch: pytest.MonkeyPatch) -> None:
     started: list[SilentProcess] = []
 
-    def spawn(_folder: Path, _name: str, channel: socket.socket, _lock: int) -> SilentProcess:
+    def spawn(_config: Any, channel: socket.socket, _lock: int, _options: Any) -> SilentProcess:
         started.append(SilentProcess(channel))
         return started[0]
 
     async def test() -> float:
         lock = os.open("/dev/null", os.O_RDONLY)
         with pytest.raises(TimeoutError):
-            await GuardianProcess.start(Path("/data"), "a", lock, print, print)
+            await GuardianProcess.start(ExecutionConfig(Path("/data"), "a"), Path("/data"), lock, print, print)
         return asyncio.get_running_loop().time()
 
     monkeypatch.setattr(guardian_connection, "_spawn", spawn)
@@ -146,10 +147,10 @@ os.write(int(sys.argv[3]), json.dumps([os.getsid(0), streams, flags, sys.argv[1:
     monkeypatch.setattr(guardian_connection, "_PROGRAM", program)
     own, guardians = socket.socketpair()
     with own, guardians, (tmp_path / "lock").open("w") as lock:
-        process = guardian_connection._spawn(tmp_path, "a", guardians, lock.fileno())
+        process = guardian_connection._spawn(ExecutionConfig(tmp_path, "a"), guardians, lock.fileno(), {})
         assert process.wait() == 0
         session, streams, flags, arguments = json.loads(own.recv(9_999))
         assert (session, streams, flags) == (process.pid, ["/dev/null"] * 2, [1, 1, 1])
         root = Path(peercron.__file__).parents[1]
         numbers = [str(number) for number in (guardians.fileno(), lock.fileno(), SOFT_AT_START)]
-        assert arguments == [str(root), str(tmp_path), *numbers, "guardian-of-a"]
+        assert arguments == [str(root), str(tmp_path), *numbers, "{}", "guardian-of-a"]

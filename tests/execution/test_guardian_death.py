@@ -23,6 +23,7 @@ from peercron.execution.constants import LEFTOVER_KILL_S, LINE_BYTES_MAX, RESTAR
 from peercron.execution.guardian import guardian as guardians
 from peercron.execution.guardian_protocol import Launch, LineBuffer, decode, encode
 from peercron.execution.host_processes import _children, find_process
+from peercron.execution.interfaces import ExecutionConfig
 from peercron.execution.lease import Lease
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from tests.execution.conftest import Harness, is_dead
@@ -98,7 +99,7 @@ async def test_a_guardian_that_hangs_is_replaced(node: Harness, monkeypatch: pyt
 
 async def test_the_pause_before_a_replacement_doubles_up_to_a_limit(tmp_path: Path) -> None:
     restarter = guardian_restart.GuardianRestarter(
-        tmp_path, "n", on_message=print, on_dead=print, on_ready=print, is_needed=bool
+        ExecutionConfig(tmp_path, "n"), on_message=print, on_dead=print, on_ready=print, is_needed=bool
     )
     restarter._started_at = math.inf
     pauses_s = [restarter._next_pause_s() for _ in range(9)]

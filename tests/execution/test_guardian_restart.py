@@ -22,6 +22,7 @@ from peercron.execution.constants import (
     RESTART_S_MIN,
 )
 from peercron.execution.guardian_restart import GuardianNotStarted, GuardianRestarter
+from peercron.execution.interfaces import ExecutionConfig
 from tests.manual_time_loop import call_at_once, run_in_manual_time
 
 #: A guardian that gets a message at second 0 and never answers is killed at this second.
@@ -69,8 +70,7 @@ class Node:
         monkeypatch.setattr(guardian_restart, "claim_guardian_lock", lambda _: os.open("/dev/null", os.O_RDONLY))
         monkeypatch.setattr(guardian_restart.GuardianProcess, "start", self._start)
         self.restarter = GuardianRestarter(
-            folder,
-            "a",
+            ExecutionConfig(folder, "a"),
             on_message=lambda message: self.note(message["is"]),
             on_dead=lambda: self.note("dead"),
             on_ready=lambda: self.note("ready"),
@@ -80,7 +80,7 @@ class Node:
     def note(self, what: object) -> None:
         self.log.append((round(asyncio.get_running_loop().time(), 2), what))
 
-    async def _start(self, _folder: Path, _name: str, lock: int, on_message: Any, on_exit: Any) -> FakeProcess:
+    async def _start(self, _config: Any, _folder: Path, lock: int, on_message: Any, on_exit: Any) -> FakeProcess:
         os.close(lock)
         if self.errors:
             raise self.errors.pop(0)

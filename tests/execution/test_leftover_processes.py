@@ -222,9 +222,8 @@ def test_the_lock_file_must_name_a_process_of_this_boot(
     monkeypatch.setattr(leftover_processes, "boot_id", lambda: "now")
     monkeypatch.setattr(leftover_processes, "find_by_identity", {(7, 70): holder}.get)
     monkeypatch.setattr(leftover_processes, "send_signal_to_all", lambda *given: signals.append(given))
-    (tmp_path / "lock").write_text(text)
-    with open(tmp_path / "lock", "rb") as lock:
-        leftover_processes._kill_lock_holder(lock.fileno())
+    (tmp_path / leftover_processes.LOCK_NAME).write_text(text)
+    leftover_processes._kill_lock_holder(tmp_path)
     assert signals == ([([holder], signal.SIGKILL)] if killed else [])
 
 

@@ -53,6 +53,8 @@ async def test_the_guardian_gets_everything_about_an_attempt(tmp_path: Path) -> 
         "input": "/w==",
         "results": "{}",
     }
+    known = ("run_id", "token", "attempt", "job_key", "slot_ms", "timeout_ms", "kill_grace_ms")
+    expected["attempt"] = {name: getattr(node.supervisor.running["r/1", 5], name) for name in known}
     assert node.guardian.take() == [NO_LEASE, {"do": "launch", "launch": expected}]
 
 

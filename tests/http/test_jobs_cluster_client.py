@@ -80,6 +80,26 @@ async def test_retries_end_if_the_cluster_does_not_respond(site: Site, monkeypat
         await ClusterClient(environ, "").checkpoint("1")
 
 
+async def test_an_attempt_that_waits_for_its_cluster_goes_on_beyond_the_timeouts(site: Site, monkeypatch) -> None:
+    environ = await environment(site)
+    monkeypatch.setattr(cluster_client, "RETRY_S", 0.0)
+    propose, problems = site.node.propose, []
+
+    async def elect(*given: Any, **named: Any) -> Any:
+        if problems:
+            raise problems.pop()
+        return await propose(*given, **named)
+
+    monkeypatch.setattr(site.node, "propose", elect)
+    reach = ClusterClient(environ, "", waits_for_cluster=True)
+    reach._client_arguments["timeout"] = "200ms"
+    problems += [NoLeader()] * 3
+    await reach.checkpoint("5")
+    problems += [NoLeader()] * 5
+    assert await reach.client.state.incr("n") == 1
+    await reach.close()
+
+
 async def test_coroutines_and_threads_can_use_the_shared_state(site: Site) -> None:
     environ = await environment(site)
     reach = ClusterClient(environ, "")

@@ -193,18 +193,29 @@ async def test_only_a_member_hands_over_and_reports_before_it_closes_its_parts(e
     ]
 
 
+@pytest.mark.parametrize("error", [None, TimeoutError])
+async def test_a_restarting_node_ends_its_session_only_after_its_unextended_attempts(error) -> None:
+    node = MagicMock(_tasks=[])
+    node.settings.timers.kill_ms, node.membership.own.expelled = 1, ""
+    steps = ("sessions.mark_stopping", "_reconciler.prepare_restart", "supervisor.detach", "sessions.leave")
+    others = ("leadership.hand_over", "_wait_for_attempts", "_reconciler.settle", "slices.settle")
+    for name in (*steps, *others, "_health.close", "driver.close", "history.close"):
+        attrgetter(name)(node).side_effect = AsyncMock(side_effect=error if name == "supervisor.detach" else None)
+    await Node.stop(node, restart=True)
+    assert [name for name, _, _ in node.mock_calls if name in steps] == list(steps[:-1] if error else steps)
+
+
 @pytest.mark.parametrize("end", ["attempts", "hurry", "failed", "expelled", "time"])
 async def test_a_stopping_node_waits_for_its_attempts(monkeypatch: pytest.MonkeyPatch, end: str) -> None:
     monkeypatch.setattr(node_module, "POLL_S", 0)
     running, hurry, failed, ended = {("run", 1): None}, asyncio.Event(), asyncio.Event(), asyncio.Event()
     node: Any = SimpleNamespace(
-        supervisor=SimpleNamespace(running=running),
         settings=SimpleNamespace(stop_wait_ms=0 if end == "time" else 60_000),
         membership=SimpleNamespace(own=SimpleNamespace(ended=ended)),
         hurry=hurry,
         failed=failed,
     )
-    waiting = asyncio.ensure_future(Node._wait_for_attempts(node))
+    waiting = asyncio.ensure_future(Node._wait_for_attempts(node, lambda: running))
     if end != "time":
         for _ in range(9):
             await asyncio.sleep(0)

@@ -13,6 +13,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from peercron.execution.guardian_folders import guardian_folders
+from peercron.execution.host_processes import Process, send_signal_to_all
+from peercron.execution.leftover_processes import lock_holder
 from tests.reserved_ports import free_ports
 from tests.system.http_client import HttpClient, Json
 from tests.system.netns import Host, Network, namespace_command
@@ -117,6 +120,10 @@ class Node:
         except subprocess.TimeoutExpired:
             self.kill()
             raise
+
+    def guardians(self) -> list[Process]:
+        """Return the living guardians of this node, also those of its earlier processes."""
+        return [each for each in map(lock_holder, guardian_folders(self.data_dir)) if each and each.alive]
 
     def log_text(self) -> str:
         """Return all output of the process (stdout and stderr)."""
@@ -317,6 +324,8 @@ class Cluster:
                     node.process.wait(STOP_S)
                 except subprocess.TimeoutExpired:
                     node.kill()
+            # The guardian of a killed node would wait for the next one, for as long as the `lost_after` of its runs.
+            send_signal_to_all(node.guardians(), signal.SIGTERM)
 
 
 def entries(body: Json) -> list[dict[str, Json]]:

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from peercron.clock import SystemClock
 from peercron.execution import reasons
 from peercron.execution.constants import REASON_CHARS_MAX
-from peercron.execution.guardian_protocol import Ended, Launch
+from peercron.execution.guardian_protocol import Ended, Holds, Launch
 from peercron.execution.lease import Deadlines, attempt_deadlines, from_monotonic
 from peercron.execution.termination import KillBackoff
 
@@ -54,6 +54,8 @@ class Attempt:
         self.kill_backoff = KillBackoff()
         self.forced_end: ForcedEnd | None = None
         self.lease_ended = False
+        #: True: the node is gone. Then even an attempt with `keep` ends with the lease and its `lost_after_s`.
+        self.has_no_node = False
         self.started_ms: int | None = None
         #: True: the process was a waiting worker when the guardian assigned this attempt to it.
         self.used_waiting_worker = False
@@ -71,6 +73,16 @@ class Attempt:
         """How long the attempt outlives the lease. If this is not 0, the attempt is *extended*."""
         return self.launch.get("lost_after_s", 0.0)
 
+    def deadlines(self, lease: Deadlines) -> Deadlines:
+        return attempt_deadlines(self.launch | {"keep": False} if self.has_no_node else self.launch, lease)
+
+    def describe(self) -> Holds | None:
+        """Describe the attempt to a node that adopts it. Returns None for a waiting worker or an import."""
+        if "attempt" not in self.launch:
+            return None
+        keep = self.launch["keep"] and not self.launch["until"]
+        return Holds(key=self.key, attempt=self.launch["attempt"], lost_after_s=self.lost_after_s, keep=keep)
+
     def start_timeout(self, now: float) -> None:
         self.held = False
         self.timeout_at = now + self.launch["timeout_s"] if self.launch["timeout_s"] else math.inf
@@ -86,7 +98,7 @@ class Attempt:
     def wake_at(self, lease: Deadlines) -> float:
         """Return when the guardian must check this attempt again."""
         timeout_at = math.inf if self.forced_end else self.timeout_at
-        stop_at = math.inf if self.lease_ended else attempt_deadlines(self.launch, lease).stop_at
+        stop_at = math.inf if self.lease_ended else self.deadlines(lease).stop_at
         return min(timeout_at, stop_at, max(self.kill_at, self.kill_backoff.retry_at))
 
 

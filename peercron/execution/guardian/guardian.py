@@ -1,10 +1,12 @@
 """The guardian: starts an attempt when the node asks for it, and ends the attempt when its time is over or the node
 fails.
 
-The guardian runs in a session of its own, so that signals to the node's terminal or process group do not reach it. It
-ignores TERM. When the node stops or dies, the guardian ends all attempts, and then exits.
+The guardian runs in a session of its own, so that signals to the node's terminal or process group do not reach it.
+When the node stops, the guardian ends all attempts, and then exits. When the node dies or restarts, extended attempts
+go on, and the guardian waits for the next node to adopt them. It starts no further attempt, and exits when it is empty.
 
-The event loop must never block: the guardian does not use the disk, and does not wait for a process or for the node.
+The event loop must never block: the guardian does not wait for a process or for the node. It uses the disk only to
+create and remove the socket for the next node.
 An internal error ends the guardian. Its shepherds then end their attempts, and the node starts a new guardian.
 """
 
@@ -18,6 +20,7 @@ import selectors
 import signal
 import socket
 from collections import deque
+from collections.abc import Callable
 from typing import Any
 
 from peercron.execution import guardian_protocol, reasons
@@ -26,10 +29,12 @@ from peercron.execution.constants import (
     MESSAGES_PER_TURN_MAX,
     REPORT_BYTES_MAX,
     REPORT_WAIT_S,
+    RESULT_WAIT_S,
     RUNNING_MAX_MAX,
     WAIT_S_MAX,
 )
 from peercron.execution.guardian import attempt as results
+from peercron.execution.guardian.adoption import AdoptionSocket, KeptResults
 from peercron.execution.guardian.attempt import (
     CANCELLED,
     FAILED,
@@ -51,24 +56,25 @@ from peercron.execution.host_processes import (
     send_signal_to_all,
 )
 from peercron.execution.ipc_socket import LineSocket
-from peercron.execution.lease import attempt_deadlines, from_monotonic, now
+from peercron.execution.lease import from_monotonic, now
 from peercron.execution.shepherd.guardian_context import GuardianContext
 
 
 class Guardian:
-    def __init__(self, node: socket.socket, context: GuardianContext) -> None:
-        self._context = context
+    """Serves a node. `folder` is where the guardian waits for the next one. Empty: it does not outlive its node."""
+
+    def __init__(self, node: socket.socket, context: GuardianContext, folder: str = "") -> None:
+        self._context, self._folder = context, folder
         self._lease = context.lease
         self._selector = selectors.DefaultSelector()
         #: Lines from the node that have not been handled yet.
         self._received: deque[bytes] = deque()
-        self._node = LineSocket(
-            node,
-            self._selector,
-            on_line=self._received.append,
-            on_close=self._on_node_died,
-            close_on_send_error=True,
-        )
+        self._node = self._connect(node)
+        #: True: the node's connection has closed, and the guardian has yet to act on that.
+        self._node_died = False
+        self._has_node = True
+        self._adoption_socket: AdoptionSocket | None = None
+        self._results = KeptResults()
         self._attempts: dict[str, Attempt] = {}
         #: Workers that wait for an attempt. They do nothing, so they need no lease.
         self._waiting_workers: dict[str, Attempt] = {}
@@ -77,25 +83,36 @@ class Guardian:
         self._last_attempts: dict[int, Attempt] = {}
         self._orphans = Orphans()
         self._process_limit = ProcessLimit()
+        #: True: no further attempt starts, and the guardian exits when it is empty.
         self._stopping = False
+        self._terminated = False
+
+    def terminate(self, *, even_with_node: bool) -> None:
+        """End all attempts and exit, in the next turn of the loop. A signal handler may call this."""
+        self._terminated = self._terminated or even_with_node or not self._has_node
 
     def run(self) -> None:
         child_exits = child_exit_pipe()
         self._selector.register(child_exits, selectors.EVENT_READ, lambda _: os.read(child_exits, 4096))
         self._node.send({"is": "ready", "pid": os.getpid()})
-        while self._attempts or self._orphans.expected or not self._stopping:
+        while self._attempts or self._orphans.expected or self._results or self._node_died or not self._stopping:
             for key, events in self._selector.select(self._wait_s()):
                 key.data(events)
             self._reap_shepherds()
             self._handle_messages()  # before the deadlines, because a message may extend the lease
+            if self._terminated:
+                self._terminated = False
+                self._close(reasons.NODE_STOPPED)
             self._enforce_deadlines()
+        if self._adoption_socket is not None:
+            self._adoption_socket.close()
 
     def _wait_s(self) -> float | None:
-        if self._received:
+        if self._received or self._node_died or self._terminated:
             return 0.0
-        wake_at = self._shepherds.end_idle_at
+        wake_at = min(self._shepherds.end_idle_at, self._results.drop_at)
         if not self._attempts and not self._orphans.expected:
-            return None if wake_at == math.inf else max(0.0, wake_at - now())
+            return None if wake_at == math.inf else min(max(0.0, wake_at - now()), RESULT_WAIT_S)
         lease = self._lease.deadlines
         wake_at = min(wake_at, min((attempt.wake_at(lease) for attempt in self._attempts.values()), default=math.inf))
         wake_at = min(wake_at, self._process_limit.check_at) if self._attempts else wake_at
@@ -103,11 +120,56 @@ class Guardian:
             wake_at = min(wake_at, self._orphans.kill_at)
         return min(max(0.0, wake_at - now()), WAIT_S_MAX)
 
-    # Messages from the node.
+    # Losing a node, and finding the next one.
+
+    def _connect(self, node: socket.socket) -> LineSocket:
+        return LineSocket(
+            node, self._selector, on_line=self._received.append, on_close=self._on_node_died, close_on_send_error=True
+        )
 
     def _on_node_died(self) -> None:
-        self._stopping = True
-        self._end_all("the node died", keep=False)
+        self._stopping = self._node_died = True
+
+    def _go_on_without_node(self) -> None:
+        """End the attempts that are not extended. If anything else is left, wait for the next node."""
+        self._node_died = self._has_node = False
+        extended = [attempt for attempt in self._all_attempts() if attempt.lost_after_s]
+        if self._folder and (extended or self._results):
+            with contextlib.suppress(OSError):
+                self._adoption_socket = AdoptionSocket(self._folder, self._selector, self._on_next_node)
+        if self._adoption_socket is None:
+            self._close(reasons.NODE_DIED)
+            return
+        self._end_all(reasons.NODE_DIED, spare=_is_extended)
+        self._results.wait_for_node(now(), extended)
+        for attempt in extended:
+            attempt.has_no_node = True
+
+    def _on_next_node(self, node: socket.socket) -> None:
+        self._node, self._has_node, self._adoption_socket = self._connect(node), True, None
+        self._results.drop_at = math.inf
+        for attempt in self._all_attempts():
+            attempt.has_no_node = False
+            if holds := attempt.describe():
+                self._node.send({"is": "holds", **holds}, at_once=False)
+        for holds, result in self._results:
+            self._node.send({"is": "holds", **holds}, at_once=False)
+            self._node.send({"is": "ended", **result}, at_once=False)
+        self._node.send({"is": "ready", "pid": os.getpid(), "version": guardian_protocol.ADOPTION_VERSION})
+
+    def _all_attempts(self) -> list[Attempt]:
+        return [*self._attempts.values(), *self._orphans.attempts]
+
+    def _close(self, reason: str, grace_s: float = math.inf) -> None:
+        """End everything, and leave nothing for another node."""
+        self._stopping, self._folder = True, ""
+        self._results.clear()
+        if self._adoption_socket is not None:
+            self._adoption_socket.close()
+            self._adoption_socket = None
+        self._end_all(reason, spare=lambda _: False, grace_s=grace_s)
+
+    # Messages from the node.
 
     def _handle_messages(self) -> None:
         for _ in range(min(MESSAGES_PER_TURN_MAX, len(self._received))):
@@ -115,6 +177,8 @@ class Guardian:
                 self._handle(guardian_protocol.decode(self._received.popleft()))
             except (ValueError, KeyError, TypeError) as error:
                 self._node.send({"is": "log", "text": f"ignored an invalid message of the node: {error!r}"})
+        if self._node_died and not self._received:  # the node's last messages may have extended an attempt
+            self._go_on_without_node()
 
     def _handle(self, message: dict[str, Any]) -> None:
         match message["do"]:
@@ -135,12 +199,15 @@ class Guardian:
             case "extend":
                 self._extend(self._attempts.get(message["key"]), float(message["lost_after_s"]))
             case "end_unextended":
-                self._end_unextended(str(message["reason"]))
+                self._end_some(str(message["reason"]), spare=lambda each: _is_kept(each) or _is_extended(each))
+            case "forget":
+                self._results.forget(message["key"])
+            case "detach":
+                self._end_all(str(message["reason"]), spare=_is_extended, grace_s=float(message["grace_s"]))
             case "end_all":
-                self._end_all(str(message["reason"]), keep=True)
+                self._end_some(str(message["reason"]), spare=_is_kept)
             case "close":
-                self._stopping = True
-                self._end_all(str(message["reason"]), keep=False, grace_s=float(message["grace_s"]))
+                self._close(str(message["reason"]), float(message["grace_s"]))
             case "ping":
                 self._node.send({"is": "alive"})
             case unknown:
@@ -250,7 +317,7 @@ class Guardian:
                 self._keep_shepherd(attempt)
             else:
                 self._remove(attempt)
-            self._report(results.result_of(attempt, report))
+            self._report(results.result_of(attempt, report), attempt)
         elif "held" in report:
             self._node.send({"is": "held", "key": attempt.key})
 
@@ -282,7 +349,7 @@ class Guardian:
 
     def _finish(self, attempt: Attempt, result: guardian_protocol.Ended) -> None:
         self._remove(attempt)
-        self._report(result)
+        self._report(result, attempt)
 
     def _remove(self, attempt: Attempt) -> None:
         self._close_channel(attempt)
@@ -297,7 +364,9 @@ class Guardian:
             self._selector.unregister(attempt.channel)
             attempt.channel.close()
 
-    def _report(self, result: guardian_protocol.Ended) -> None:
+    def _report(self, result: guardian_protocol.Ended, attempt: Attempt | None = None) -> None:
+        if attempt is not None and self._folder:
+            self._results.keep(attempt, result)
         self._node.send({"is": "ended", **result})
 
     # Ending attempts.
@@ -305,12 +374,14 @@ class Guardian:
     def _enforce_deadlines(self) -> None:
         instant = now()
         self._shepherds.end_idle(instant)
+        if self._results.drop_at <= instant:
+            self._close(reasons.NODE_DIED)
         self._enforce_process_limit(instant)
         lease = self._lease.deadlines
         for attempt in self._attempts.values():
             if attempt.timeout_at <= instant and attempt.forced_end is None:
                 self._end(attempt, TIMED_OUT, reasons.timed_out(attempt.launch["timeout_s"]))
-            deadlines = attempt_deadlines(attempt.launch, lease)
+            deadlines = attempt.deadlines(lease)
             if deadlines.stop_at <= instant and not attempt.lease_ended:
                 attempt.lease_ended = True
                 self._end_at_deadline(attempt, deadlines.kill_at)
@@ -321,7 +392,7 @@ class Guardian:
         if self._orphans.expected and self._orphans.kill_at <= instant:
             for attempt in self._orphans.kill(instant, self._last_attempts):
                 reason = "the peercron process that supervised the attempt was killed"
-                self._report(results.result_without_report(attempt, reason))
+                self._report(results.result_without_report(attempt, reason), attempt)
 
     def _enforce_process_limit(self, instant: float) -> None:
         for attempt, count in self._process_limit.exceeded(self._attempts.values(), instant):
@@ -383,19 +454,23 @@ class Guardian:
         with contextlib.suppress(OSError):
             attempt.channel.send(json.dumps({"kill_at": attempt.kill_at}).encode())
 
-    def _end_unextended(self, reason: str) -> None:
-        """End the attempts that end with the lease."""
+    def _end_some(self, reason: str, *, spare: Callable[[Attempt], bool], grace_s: float = math.inf) -> None:
+        """End the attempts for which `spare` is false."""
         for attempt in self._attempts.values():
-            if not attempt.launch["keep"] and not attempt.lost_after_s:
-                self._end(attempt, LOST, reason)
+            if not spare(attempt):
+                self._end(attempt, LOST, reason, kill_at=now() + grace_s)
 
-    def _end_all(self, reason: str, *, keep: bool, grace_s: float = math.inf) -> None:
-        """End all attempts. If `keep` is true, do not end waiting workers or attempts that may outlive the lease."""
-        if not keep:
-            self._shepherds.end_idle(math.inf)
-            self._attempts |= self._waiting_workers
-            self._waiting_workers.clear()
-        for attempt in self._attempts.values():
-            if keep and attempt.launch["keep"]:
-                continue
-            self._end(attempt, LOST, reason, kill_at=now() + grace_s)
+    def _end_all(self, reason: str, *, spare: Callable[[Attempt], bool], grace_s: float = math.inf) -> None:
+        """Like `_end_some`, but also end the idle shepherds and the waiting workers."""
+        self._shepherds.end_idle(math.inf)
+        self._attempts |= self._waiting_workers
+        self._waiting_workers.clear()
+        self._end_some(reason, spare=spare, grace_s=grace_s)
+
+
+def _is_kept(attempt: Attempt) -> bool:
+    return attempt.launch["keep"]
+
+
+def _is_extended(attempt: Attempt) -> bool:
+    return attempt.lost_after_s > 0

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import json
 import os
 import signal
 import socket
@@ -16,15 +17,22 @@ from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
 from peercron.execution.flow_result_files import remove_left_files
 from peercron.execution.guardian.guardian import Guardian
 from peercron.execution.lease import Lease
+from peercron.execution.shepherd import environment
 from peercron.execution.shepherd.guardian_context import GuardianContext
 
 
-def main(data_dir: str, node: int, lock: int, open_files: int) -> None:
+def main(data_dir: str, node: int, lock: int, open_files: int, options: str = "{}") -> None:
     """Run the guardian until it ends.
 
     `node` and `lock` are descriptors that the node passed on: the socket to the node, and the guardian's lock file.
     `open_files` is the soft limit of open files for commands. 0: commands inherit the limit of the guardian.
+    `options` is the JSON of `guardian_protocol.Options`.
     """
+    given: guardian_protocol.Options = json.loads(options)
+    folder = given.get("folder", data_dir)
+    if "credentials" in given:
+        with open(given["credentials"], "rb") as file:
+            environment.NODE_CREDENTIALS.update(json.load(file))
     for descriptor in (node, lock):
         os.set_inheritable(descriptor, False)
     for signum in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
@@ -35,7 +43,7 @@ def main(data_dir: str, node: int, lock: int, open_files: int) -> None:
     oom_score = linux.set_oom_score("-900")  # when memory runs out, the kernel must kill the job, not the guardian
     write_lock_holder(lock)
     context = GuardianContext(
-        records=f"{data_dir}/attempts",
+        records=f"{folder}/attempts",
         outputs=f"{data_dir}/output",
         boot_id=boot_id(),
         lock=lock,
@@ -46,7 +54,7 @@ def main(data_dir: str, node: int, lock: int, open_files: int) -> None:
         death_signals=death_signal.is_supported(),
     )
     with contextlib.suppress(OSError):
-        remove_left_files(context.outputs)
+        remove_left_files(context.records)
     channel = socket.socket(fileno=node)
     linux.lock_memory()
     set_time_slice(SHORT_NS)
@@ -55,7 +63,11 @@ def main(data_dir: str, node: int, lock: int, open_files: int) -> None:
     gc.collect()
     gc.freeze()
     try:
-        Guardian(channel, context).run()
+        guardian = Guardian(channel, context, folder if given.get("outlives_node") else "")
+        # A TERM for all processes of the node's unit or container must leave the order of the shutdown to the node.
+        has_own_unit = "credentials" in given
+        signal.signal(signal.SIGTERM, lambda *_: guardian.terminate(even_with_node=has_own_unit))
+        guardian.run()
     except Exception:  # noqa: BLE001 - whatever it was, the node should log it
         with contextlib.suppress(OSError):
             channel.send(guardian_protocol.encode({"is": "log", "text": f"internal error: {traceback.format_exc()}"}))

@@ -15,6 +15,9 @@ from peercron.execution.constants import SECRET_BYTES_MAX
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _INHERITED = ("PATH", "LANG", "LANGUAGE", "TZ")
+#: Path -> content of the node's systemd credentials. It is filled only in a guardian that has its own unit, and that
+#: therefore cannot open these files.
+NODE_CREDENTIALS: dict[str, str] = {}
 
 
 class Unresolved(Exception):
@@ -68,10 +71,16 @@ def _credential(name: str, credential: str, node: Mapping[str, str]) -> str:
     return os.path.join(_variable(name, "CREDENTIALS_DIRECTORY", node), credential)
 
 
+def _read(path: str) -> bytes:
+    if path in NODE_CREDENTIALS:
+        return os.fsencode(NODE_CREDENTIALS[path])
+    with open(path, "rb") as file:
+        return file.read(SECRET_BYTES_MAX + 1)
+
+
 def _file(name: str, path: str, *, what: str) -> str:
     try:
-        with open(path, "rb") as file:
-            data = file.read(SECRET_BYTES_MAX + 1)
+        data = _read(path)
     except OSError as error:
         raise Unresolved(f"environment entry {name}: {what} {path}: {error.strerror}") from None
     if len(data) > SECRET_BYTES_MAX:

@@ -45,6 +45,8 @@ from peercron.execution.termination import Termination
 #: When an attempt ends, the shepherd drains the output pipe. It stops after about this many bytes, because a background
 #: process could keep writing for ever. By default, a pipe on Linux cannot hold more than this.
 PIPE_BYTES_MAX = 1024 * 1024
+#: `select` refuses a timeout of more than 24 days, and a `lost_after` may be longer.
+SLEEP_S_MAX = 24 * 3_600.0
 
 
 class ShepherdContext(NamedTuple):
@@ -201,7 +203,7 @@ class Shepherd:
             reason = reasons.DEADLINE_PASSED if self._launch["until"] else reasons.NO_LEASE
             self._end_reason = reasons.not_started(reason)
             return
-        self._result_files = StepResult(self._launch, self._context.outputs)
+        self._result_files = StepResult(self._launch, self._context.records)
         self._launch["variables"] |= self._result_files.variables
         if self._death_signal is None or not can_spawn(self._launch) or not self._spawn_command(self._death_signal):
             self._fork_command()
@@ -500,7 +502,7 @@ class Shepherd:
         if deadline > instant:  # a deadline in the past must not wake this process again and again
             wake_at = min(wake_at, deadline)
         wake_at = min(wake_at, self._memory.check_at, self._left_behind_at(), self._report_start_at)
-        return None if wake_at == math.inf else max(0.0, wake_at - instant)
+        return None if wake_at == math.inf else min(max(0.0, wake_at - instant), SLEEP_S_MAX)
 
     def _report_result(self) -> None:
         if self._command and not self._exec_done:

@@ -40,7 +40,7 @@ class FakeGuardian:
     made: tuple[socket.socket, GuardianContext]
     error: Exception | None = None
 
-    def __init__(self, channel: socket.socket, context: GuardianContext) -> None:
+    def __init__(self, channel: socket.socket, context: GuardianContext, _folder: str) -> None:
         FakeGuardian.made = channel, context
 
     def run(self) -> None:
@@ -84,12 +84,13 @@ def start(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Start]:
 
 def test_a_guardian_protects_its_process_before_it_serves_its_node(start: Start) -> None:
     start.run()
-    assert start.linux.calls == [
+    assert start.linux.calls[-1][:2] == ("signal", signal.SIGTERM)
+    assert start.linux.calls[:-1] == [
         *[("signal", signum, signal.SIG_IGN) for signum in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)],
         ("become_subreaper",),
         ("set_name", "peercron-guard"),
         ("set_oom_score", "-900"),
-        ("remove_left_files", f"{start.folder}/output"),
+        ("remove_left_files", f"{start.folder}/attempts"),
         ("lock_memory",),
         ("set_time_slice", SHORT_NS),
         ("collect",),
