@@ -96,7 +96,7 @@ def test_a_node_that_stops_lets_a_short_attempt_end_and_passes_on_a_long_one() -
         quiet.stop(host)
         quiet.run(3)
         assert attempts(quiet) == expected
-        assert not host.attempts_alive()
+        assert not any(guardian.attempts for guardian in host.guardians)
 
 
 def test_a_cancelled_run_ends_at_once_on_its_node() -> None:
@@ -105,7 +105,7 @@ def test_a_cancelled_run_ends_at_once_on_its_node() -> None:
     quiet.ask(quiet.leader, write(CancelRun(run(quiet).id)))
     quiet.run(1)
     assert (str(run(quiet).state), attempts(quiet)) == ("cancelled", ["cancelled"])
-    assert not host.attempts_alive()
+    assert not any(guardian.attempts for guardian in host.guardians)
 
 
 def test_a_failed_attempt_is_repeated_after_its_pause() -> None:

@@ -3,6 +3,7 @@
 python -m tests.sim --seeds 1000                   whole nodes, 10 virtual minutes each
 python -m tests.sim --seed 7 --trace               one simulation, with its trace
 python -m tests.sim --work modes --seeds 100       clients with jobs of all modes, queues, locks and conditions
+python -m tests.sim --work long --seeds 100        runs of minutes, which must outlive the faults
 python -m tests.sim --only consensus --faults pk   only the consensus, with partitions (p) and killed members (k)
 """
 
@@ -57,7 +58,10 @@ def arguments() -> argparse.Namespace:
         "--only", choices=("whole", "consensus"), default="whole", help="whole nodes, or only the consensus"
     )
     parser.add_argument(
-        "--work", choices=tuple(WORKS), default="plain", help="what clients do; with 'modes' they use jobs of all modes"
+        "--work",
+        choices=tuple(WORKS),
+        default="plain",
+        help="'modes': jobs of all modes; 'long': long runs",
     )
     parser.add_argument(
         "--families",

@@ -98,6 +98,10 @@ class Cluster:
         self.on_death: Callable[[Process, bool], None] = lambda *_: None
         self._sum = hashlib.blake2b(digest_size=16)
         self.ran: list[AttemptRecord] = []
+        #: Token -> attempt that is alive, and that the log must not end meanwhile.
+        self.alive: dict[int, AttemptRecord] = {}
+        #: Called with the state after each log entry, when the first member has applied it.
+        self.on_commit: Callable[[ClusterState], None] = lambda _: None
         self.held: list[PreparedAttempt] = []
         #: Ids of runs with an attempt that a node received but did not start.
         self.unstarted: list[str] = []
@@ -161,6 +165,9 @@ class Cluster:
             self.entries_applied += 1
             state = machine.state
             seen = (now_ms, hash_of(payloads), state.index, state.last_token)
+            if index not in self._entries:
+                self._check_alive(state)
+                self.on_commit(state)
             if self._entries.setdefault(index, seen) != seen:
                 self.violation("state machine safety", f"{name} applied a different entry than others at {index}")
             self._sum.update(struct.pack("<q", index))
@@ -174,6 +181,12 @@ class Cluster:
             self._compare(name, machine, index, restored=True)
 
         machine.apply, machine.take_over = watched_apply, watched_take_over  # type: ignore[method-assign]
+
+    def _check_alive(self, state: ClusterState) -> None:
+        """The end of an attempt frees its locks. So it must be dead by then, not only when its successor starts."""
+        live = {token for tokens in state.live_attempts.values() for token in tokens.values()}
+        for token in [token for token in self.alive if token not in live and token <= state.index]:
+            self.violation("lost while alive", f"the log has ended {self.alive.pop(token)}")
 
     def _compare(self, name: str, machine: StateMachine, index: int, *, restored: bool = False) -> None:
         found = digest(machine.state)
@@ -205,6 +218,8 @@ class Cluster:
 
     def began(self, ran: AttemptRecord) -> None:
         self.ran.append(ran)
+        if not ran.keep and not ran.is_slice:
+            self.alive[ran.token] = ran
         self.note("attempt starts", ran.host, ran.run_id, ran.token)
 
     def not_started(self, host: str, run_id: str, reason: str) -> None:
@@ -212,6 +227,7 @@ class Cluster:
         self.note("attempt not started", host, run_id, reason)
 
     def ended(self, ran: AttemptRecord) -> None:
+        self.alive.pop(ran.token, None)
         self.note("attempt ends", ran.host, ran.run_id, ran.token, ran.succeeded)
 
     # Hosts.

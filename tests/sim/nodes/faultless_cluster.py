@@ -72,11 +72,11 @@ class QuietCluster:
             raise answer
         return answer
 
-    def stop(self, host: Host) -> None:
-        """Stop the node of this host as SIGTERM does. The node stays down for 1,000 seconds."""
+    def stop(self, host: Host, *, restart: bool = False) -> None:
+        """Stop the node of this host as SIGTERM or SIGUSR2 does. The node stays down for 1,000 seconds."""
         process = host.process
         assert process is not None
-        process.loop.call_soon(lambda: process.loop.create_task(host.stop(process, 1_000.0)))
+        process.loop.call_soon(lambda: process.loop.create_task(host.stop(process, 1_000.0, restart=restart)))
 
     def put_job(self, job: Definition = EVERY_SECOND) -> None:
         self.ask(self.leader, write(PutJob(job)))

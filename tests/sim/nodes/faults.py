@@ -6,7 +6,7 @@
   operation, e = leader killed or isolated right after its election, g = dead guardian.
 - l = power failures: the faults k, e, h, x and d then often lose unsynced data.
 - Disk and process: f = full or failing disk, w = slow disks, s = paused process.
-- Operations: t = leadership transfer, o = orderly restart.
+- Operations: t = leadership transfer, o = orderly stop and start (SIGTERM), r = restart (SIGUSR2).
 - Clients: v = connection of a lock's client that stalls and continues.
 - Load: j = hundreds of jobs that are due at one instant.
 - Data: y = copied data directory, with which a node is started a second time.
@@ -22,7 +22,7 @@ from collections.abc import Callable, Mapping
 from tests.sim.nodes.cluster import Cluster
 from tests.sim.nodes.host import Host
 
-EVERYTHING = "pqamnbuekhxdlfwstogczjyv"
+EVERYTHING = "pqamnbuekhxdlfwstorgczjyv"
 #: Average pauses between two faults of a burst: from shorter than a recovery to longer than most leases.
 PACES_S = (0.3, 1.0, 2.5, 7.0)
 #: The faults p, q and m cut the network for a minimum time, chosen from these at random. When the burst ends, all cuts
@@ -70,6 +70,7 @@ class Faults:
             "s": self.pause,
             "t": self.transfer,
             "o": self.stop_in_order,
+            "r": lambda: self.stop_in_order(restart=True),
             "g": self.kill_guardian,
             "c": self.step_clock,
             **more,
@@ -332,14 +333,14 @@ class Faults:
         node, to = leader.process.node, self.rng.choice((None, *self.cluster.addresses))
         leader.process.loop.call_soon(node.leadership.begin_hand_over, to)
 
-    def stop_in_order(self) -> None:
+    def stop_in_order(self, *, restart: bool = False) -> None:
         host = self._one()
         process = host.process if host is not None else None
         if host is None or process is None or not process.started or process.stopping:
             return
-        self.cluster.note("stop", host.name)
+        self.cluster.note("restart" if restart else "stop", host.name)
         back_after_s = self.rng.uniform(0.1, 8)
-        process.loop.call_soon(lambda: process.loop.create_task(host.stop(process, back_after_s)))
+        process.loop.call_soon(lambda: process.loop.create_task(host.stop(process, back_after_s, restart=restart)))
 
     def kill_guardian(self) -> None:
         host = self._one()

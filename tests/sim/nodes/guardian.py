@@ -7,7 +7,9 @@ clock, and runs even while the node is paused. It follows the rules of a real gu
   still runs then gets SIGTERM. SIGKILL follows after its grace period, but at `kill_at` at the latest.
 - An attempt with deadlines of its own (`until`) follows these instead of the lease.
 - An attempt with `keep` needs the lease only to start, and may outlive it.
-- When the node dies, every attempt gets SIGTERM at once, and SIGKILL after its grace period at the latest.
+- An extended attempt gets both signals `lost_after` later.
+- When the node dies, every other attempt gets SIGTERM at once, and SIGKILL after its grace period at the latest.
+- The guardian keeps the extended attempts and their results for the next node, which adopts them.
 """
 
 from __future__ import annotations
@@ -59,6 +61,8 @@ class AttemptRecord:
     failed: bool = False
     #: True: its machine, its guardian or its node died while the attempt ran.
     struck: bool = False
+    #: True: the attempt is a slice, which needs no session.
+    is_slice: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +90,10 @@ class Attempt:
         self.lease_ended = False
         self.started_ms: int | None = None
 
+    def describe(self) -> dict[str, Any]:
+        facts = {"attempt": self.order["attempt"], "lost_after_s": self.lost_after_s, "keep": self.ran.keep}
+        return {"is": "holds", "key": self.key, **facts}
+
 
 class Guardian:
     """A guardian that the process of a node has started."""
@@ -94,7 +102,10 @@ class Guardian:
         self._process, self._host, self._time = process, process.host, process.host.cluster.time
         self._stop_at = self._kill_at = -math.inf
         self.attempts: dict[str, Attempt] = {}
+        #: Key -> the messages `holds` and `ended` of an extended attempt that the node has not forgotten.
+        self.results: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {}
         self._leaving = self.dead = False
+        self._has_node = True
         self._watch_s = math.inf
 
     @property
@@ -126,17 +137,33 @@ class Guardian:
                     attempt.lost_after_s = max(attempt.lost_after_s, order["lost_after_s"])
             case "end_unextended":
                 self._end_all(order["reason"], keep=True, extended=False)
+            case "forget":
+                self.results.pop(order["key"], None)
+            case "detach":
+                self._end_all(order["reason"], keep=False, extended=False, grace_s=order["grace_s"])
             case "close":
                 self._leaving = True
+                self.results.clear()
                 self._end_all(order["reason"], keep=False, grace_s=order["grace_s"])
         self._keep_time()
 
     def lose_node(self) -> None:
         if not self.dead:
-            self._leaving = True
+            self._leaving, self._has_node = True, False
             self._mark_struck()
-            self._end_all("the node died", keep=False)
+            self._end_all("the node died", keep=False, extended=False)
             self._keep_time()
+
+    @property
+    def can_be_adopted(self) -> bool:
+        """Whether the guardian has lost its node, and all of its attempts that are not extended are dead."""
+        return not self._has_node and all(attempt.lost_after_s for attempt in self.attempts.values())
+
+    def adopt(self, process: Process) -> list[dict[str, Any]]:
+        """Connect to the next node. Returns the first messages to it."""
+        self._process, self._has_node = process, True
+        kept = [line for lines in self.results.values() for line in lines]
+        return [*(attempt.describe() for attempt in self.attempts.values()), *kept]
 
     def die(self) -> None:
         """Die, because of SIGKILL or a power failure. The attempts die too."""
@@ -173,6 +200,7 @@ class Guardian:
             self._host.name,
             self._time.now_s,
             keep=order["keep"] and not order["until"],
+            is_slice=bool(order["until"]),
             shard=int(variables.get("PEERCRON_SHARD_INDEX", 0)),
             shards=int(variables.get("PEERCRON_SHARD_COUNT", 0)),
         )
@@ -243,7 +271,7 @@ class Guardian:
         if attempt.order["until"]:
             stop_at, kill_at = attempt.order["until"]
             return stop_at, kill_at
-        if attempt.order["keep"]:
+        if attempt.order["keep"] and self._has_node:
             return math.inf, math.inf
         return self._stop_at + attempt.lost_after_s, self._kill_at + attempt.lost_after_s
 
@@ -265,16 +293,20 @@ class Guardian:
             return
         if by_itself:
             outcome, reason = ("succeeded", "") if attempt.code == 0 else ("failed", f"exit code {attempt.code}")
-            self._say_ended(attempt.key, outcome, reason, attempt.code, attempt.started_ms)
+            ended = self._say_ended(attempt.key, outcome, reason, attempt.code, attempt.started_ms)
         else:
             assert attempt.planned_end is not None
-            self._say_ended(attempt.key, *attempt.planned_end, None, attempt.started_ms)
+            ended = self._say_ended(attempt.key, *attempt.planned_end, None, attempt.started_ms)
+        if attempt.lost_after_s and ended["outcome"] != "lost":
+            self.results[attempt.key] = attempt.describe(), ended
 
     def _say_ended(
         self, key: str, outcome: str, reason: str, code: int | None, started_ms: int | None, **more: bool
-    ) -> None:
+    ) -> dict[str, Any]:
         line = {"key": key, "outcome": outcome, "reason": reason, "exit_code": code, "started_ms": started_ms} | more
-        self._say({"is": "ended", **line, "finished_ms": self._host.wall_ms(), "output_tail": ""})
+        ended = {"is": "ended", **line, "finished_ms": self._host.wall_ms(), "output_tail": ""}
+        self._say(ended)
+        return ended
 
 
 class SimGuardianRestarter(GuardianRestarter):
@@ -288,6 +320,8 @@ class SimGuardianRestarter(GuardianRestarter):
             real._on_ready,
         )
         self.guardian: Guardian | None = None
+        #: The guardians of earlier processes -> the keys of the attempts that this process has adopted from them.
+        self.old: dict[Guardian, set[str]] = {}
 
     @property
     def guardian_pid(self) -> int | None:
@@ -295,12 +329,23 @@ class SimGuardianRestarter(GuardianRestarter):
 
     async def start(self) -> None:
         host = self._process.host
-        while host.attempts_alive():
+        while not all(guardian.can_be_adopted for guardian in host.old_guardians()):
             await asyncio.sleep(0.02)
+        for guardian in host.old_guardians():
+            lines = guardian.adopt(self._process)
+            self.old[guardian] = {line["key"] for line in lines}
+            for line in lines:
+                self._on_message(line)
         await asyncio.sleep(START_S)
         self.guardian = host.begin_guardian(self._process)
 
     def send(self, line: dict[str, Any]) -> bool:
+        for old, keys in self.old.items():
+            if line.get("key") in keys:
+                self._process.tell_guardian(old, line)
+                return True
+            if line["do"] in ("end_all", "close") or (line["do"] == "lease" and line["stop_at"] > -math.inf):
+                self._process.tell_guardian(old, line)
         if self.guardian is None:
             return False
         self._process.tell_guardian(self.guardian, json.loads(json.dumps(line)))
@@ -321,10 +366,16 @@ class SimGuardianRestarter(GuardianRestarter):
 
     async def close(self, grace_s: float) -> None:
         self.send({"do": "close", "reason": "the node was stopped", "grace_s": grace_s})
-        while self.guardian is not None and not self.guardian.gone:  # the last orders may still be on their way
+        # The last orders may still be on their way.
+        while any(guardian is not None and not guardian.gone for guardian in (self.guardian, *self.old)):
             await asyncio.sleep(0.01)
         await asyncio.sleep(3 * LINE_S)
         self._on_dead()
+
+    async def detach(self) -> None:
+        for guardian in filter(None, (self.guardian, *self.old)):
+            self._process.host.cluster.time.at(self._process.loop.now_s + 2 * LINE_S, guardian.lose_node)
+        self.guardian, self.old = None, {}
 
 
 class SimSupervisor(Supervisor):

@@ -299,8 +299,9 @@ class Process:
 
     def hear_guardian(self, guardian: Guardian, line: dict[str, Any]) -> None:
         def hear() -> None:
-            if self.supervisor is not None and self.supervisor.keeper.guardian is guardian:
-                self.supervisor.keeper.hear(line)
+            keeper = self.supervisor.keeper if self.supervisor is not None else None
+            if keeper is not None and (keeper.guardian is guardian or guardian in keeper.old):
+                keeper.hear(line)
 
         self._after(self.host.cluster.time.now_s, lambda: self.loop.call_soon(hear))
 
@@ -423,11 +424,11 @@ class Host:
             for guardian in self.guardians:
                 self.cluster.time.after(LINE_S, guardian.lose_node)
 
-    async def stop(self, process: Process, back_after_s: float) -> None:
-        """Stop the node gracefully, and start it again later. Must run in the event loop of the process."""
+    async def stop(self, process: Process, back_after_s: float, *, restart: bool = False) -> None:
+        """Stop the node as SIGTERM or SIGUSR2 does, and start it again later. Must run in the loop of the process."""
         assert process.node is not None
         process.stopping = True
-        await process.node.stop()
+        await process.node.stop(restart=restart)
         if self.process is process:
             self.kill()
             self.cluster.time.after(back_after_s, self.start)
@@ -476,10 +477,10 @@ class Host:
         if other != self.name:
             self.cluster.violation("election safety", f"{self.name} and {other} lead term {term}")
 
-    def attempts_alive(self) -> bool:
-        """Return whether any attempt on this host is alive. Also remove the guardians that have no attempts."""
-        self.guardians = [g for g in self.guardians if g.attempts]
-        return bool(self.guardians)
+    def old_guardians(self) -> list[Guardian]:
+        """Return the guardians that a starting node finds. The others have exited, because they hold nothing."""
+        self.guardians = [g for g in self.guardians if g.attempts or g.results]
+        return self.guardians
 
     def begin_guardian(self, process: Process) -> Guardian:
         guardian = Guardian(process)

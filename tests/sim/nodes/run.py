@@ -27,6 +27,7 @@ from tests.sim.nodes.faults import EVERYTHING, Faults
 from tests.sim.nodes.host import Host
 from tests.sim.nodes.job_bursts import LEAD_S, PREFIX, JobBurst, JobBursts, check_bursts
 from tests.sim.nodes.lock_clients import LockClients
+from tests.sim.nodes.long_runs import LongWork
 from tests.sim.nodes.modes import checker
 from tests.sim.nodes.modes.workload import ModesWork
 from tests.sim.nodes.trace import silence
@@ -86,8 +87,10 @@ MODES_MEMBERS = (2, 3, 3, 3, 5)
 #: Only `--work plain` has these faults: bursts of jobs (j), copied nodes (y) and stalled connections of clients (v).
 #: The clients of `--work modes` have no connections, and its checks must know all jobs and hosts from the beginning.
 ONLY_PLAIN = "jyv"
+#: `--work long` leaves out the faults that are about load and clients.
+NOT_LONG = "jv"
 #: Value of `--work` -> what the clients do.
-WORKS: dict[str, type[Work]] = {"plain": Work, "modes": ModesWork}
+WORKS: dict[str, type[Work]] = {"plain": Work, "modes": ModesWork, "long": LongWork}
 
 
 def plan_of(
@@ -101,6 +104,8 @@ def plan_of(
     if work == "modes":
         members = members or random.Random(f"modes members {seed}").choice(MODES_MEMBERS)
         faults = "".join(letter for letter in faults if letter not in ONLY_PLAIN)
+    if work == "long":
+        faults = "".join(letter for letter in faults if letter not in NOT_LONG)
     return Plan(
         seed=seed,
         members=members or rng.choice((3, 3, 3, 3, 5)),
@@ -228,7 +233,7 @@ class Simulation:
         self._pause_all()
         if cluster.findings:
             return
-        if not self._until(self._idle, DRAIN_S):
+        if not self._until(self._idle, DRAIN_S + self.work.longest_s):
             cluster.violation("no progress", f"runs do not end: {self._standing()}")
             return
         time.run(5)

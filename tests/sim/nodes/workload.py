@@ -67,6 +67,8 @@ class Work:
 
     #: How long jobs still run after the clients have finished.
     epilogue_s = 0.0
+    #: How much longer than usual the last runs may take.
+    longest_s = 0.0
 
     def __init__(self, clients: Clients, until_s: float) -> None:
         self.clients, self.until_s = clients, until_s
@@ -264,9 +266,10 @@ class Work:
             except OutcomeUnknown:
                 pass
             except Refused as error:
-                if error.code != "not_found":
+                if error.code not in ("not_found", "unsupported"):
                     self.cluster.violation("refused", f"{error.code}: {error}")
-                return True
+                if error.code != "unsupported":  # a node that is starting may not know the cluster's level yet
+                    return True
             await asyncio.sleep(self.rng.uniform(0.1, 1.0))
         return None
 
