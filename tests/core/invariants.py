@@ -457,8 +457,8 @@ def _members(state: ClusterState) -> Iterator[str]:
         yield "two members have the same name"
     if any(member.info.id != member_id for member_id, member in state.members.items()):
         yield "a member has a key that is not its id"
-    if any(member.stopping and not member.open for member in state.members.values()):
-        yield "a session that has ended is stopping"
+    if any((member.stopping or member.suspect) and not member.open for member in state.members.values()):
+        yield "a session that has ended is stopping or suspect"
     addresses = {seat.address for seat in state.seats.values()}
     if any(invited.address != key or key in addresses for key, invited in state.invitations.items()):
         yield "an invitation has the address of a member, or a key that is not its address"

@@ -34,7 +34,7 @@ def violations_after_a_copy() -> set[str]:
     """
     quiet = QuietCluster()
     cluster, original = quiet.cluster, quiet.followers[0]
-    quiet.put_job(replace(LONG, nodes=(original.node_name,)))
+    quiet.put_job(replace(LONG, nodes=(original.node_name,), lost_after_ms=0))
     quiet.ask(quiet.leader, write(RunJob(LONG.key)))
     quiet.run(1)
     (first,) = cluster.ran
