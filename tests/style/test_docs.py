@@ -220,6 +220,7 @@ LIMITS: dict[str, int | str] = {
     "jobs": limits.JOBS_MAX,
     "jobs in one file": limits.JOBS_PER_FILE_MAX,
     "shortest `every`": f"{limits.EVERY_MS_MIN} ms",
+    "longest `lost_after`": f"{limits.LOST_AFTER_MS_MAX // 86_400_000} days",
     "longest `timeout`": f"{limits.TIMEOUT_MS_MAX // 86_400_000} days",
     "attempts of one run; after the last one the run is `lost`": limits.ATTEMPTS_MAX,
     "attempts at a time on one node (`runs_max`); further ones wait or go to other nodes": limits.NODE_RUNS_MAX,
