@@ -157,7 +157,7 @@ class GuardianConnection:
         self.socket, its = socket.socketpair()
         self.socket.settimeout(10)
         lock = leftover_processes.claim_guardian_lock(folder)
-        self.process = guardian_connection._spawn(folder, "test", its, lock)
+        self.process = guardian_connection._spawn(ExecutionConfig(folder, "test"), its, lock, {})
         its.close()
         os.close(lock)
         self._lines = LineBuffer()

@@ -238,7 +238,7 @@ class FakeRun:
         self.close_s = 3_600.0
         self._monkeypatch = monkeypatch
         self._handlers: dict[int, Callable[[], None]] = {}
-        monkeypatch.setattr(worker, "ClusterClient", lambda *_: self)
+        monkeypatch.setattr(worker, "ClusterClient", lambda *_, **__: self)
         monkeypatch.setattr(worker, "context_from", lambda *_: self)
         monkeypatch.setattr(worker, "perform", lambda job, _: job())
 

@@ -399,7 +399,7 @@ class Shepherd:
         if self._guardian_died:
             return False
         try:
-            data = self._guardian.recv(ASSIGNMENT_BYTES_MAX)
+            data = self._guardian.recv(ASSIGNMENT_BYTES_MAX, socket.MSG_DONTWAIT)
         except BlockingIOError:
             return False
         except ConnectionError:
