@@ -25,6 +25,17 @@ class Counts(Job):
                 ctx.checkpoint(step)
 
 
+class CountsShared(Job):
+    """Like `Counts`, but holds a lock, and counts its steps in the shared state."""
+
+    def run(self, ctx: PlainRunContext) -> None:
+        with ctx.lock("steps/file"), (Path(ctx.params[FOLDER]) / "steps").open("a", encoding="utf-8") as steps:
+            while not ctx.cancelled.wait(0.01):
+                step = ctx.state.incr("steps/count")
+                print(ctx.attempt, ctx.node, step, file=steps, flush=True)
+                ctx.checkpoint(step)
+
+
 class Shares(Job):
     """Uses a lock, the shared state and a queue in one run."""
 

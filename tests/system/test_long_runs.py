@@ -1,74 +1,165 @@
-"""A run with a `lost_after` outlives an outage: it ends with one attempt, its whole output and its lock."""
+"""A run with a `lost_after` ends with one attempt, its whole output and its lock, if its node returns in time."""
 
 from __future__ import annotations
 
 import signal
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import quote
 
 import pytest
 
-from tests.system.processes import Cluster, Node, cluster_in, wait_for
+from peercron.execution.host_processes import Process, find_process
+from tests.execution.conftest import is_dead
+from tests.system.netns import Network, unavailable_reason
+from tests.system.processes import STOP_S, Cluster, Node, cluster_in, entries, wait_for
+from tests.system.test_job_class import IMPORT, cancel, ended, run_of, start_run, steps, wait_for_import
 
-#: Longer than the lease of a session.
+COUNTS = "echo $$ >> pids; i=0; until [ -e go ]; do echo $i; i=$((i+1)); sleep 0.1; done; echo $i > count"
+#: Longer than the lease and the time that a run without a `lost_after` needs to move.
 OUTAGE_S = 3.0
 
 
-def start_run(cluster: Cluster, **keys: object) -> Node:
-    """Run a job that works until the file `go` exists. Returns its node, once the cluster knows of the start."""
-    script = f"echo one; until [ -e {cluster.folder}/go ]; do sleep 0.1; done; echo two"
-    cluster.add_job({"name": "long", "shell": script, "lock": "db", "kill_grace": "100ms", **keys})
-    cluster.request("POST", "/v1/jobs/long:run")
-    (attempt,) = wait_for(lambda: [each for each in attempts(cluster) if each["state"] == "started"], "the start")
-    return cluster[attempt["node"]]
+class LongRun:
+    """A command that holds a lock, and prints numbers until `finish` is called."""
+
+    def __init__(self, cluster: Cluster, shell: str = COUNTS, **keys: object) -> None:
+        self.cluster, self.folder = cluster, cluster.folder
+        wait_for(lambda: all(node.status().get("level", 0) >= 4 for node in cluster.nodes), "feature level 4")
+        cluster.add_job({"name": "long", "shell": shell, "cwd": str(self.folder), "lock": "reports/db", **keys})
+        self.id = cluster.request("POST", "/v1/jobs/long:run")["id"]
+        wait_for(lambda: self.pids and self.attempts[0]["state"] == "started", "the start")
+        self.process: Process = find_process(self.pids[0])
+        self.node = cluster[self.attempts[0]["node"]]
+        time.sleep(0.3)  # nothing shows when the committed value has reached the guardian
+        self._locks = self.locks
+
+    @property
+    def pids(self) -> list[int]:
+        path = self.folder / "pids"
+        return [int(pid) for pid in path.read_text().split()] if path.exists() else []
+
+    @property
+    def attempts(self) -> list[dict]:
+        return run_of(self.cluster, self.id)["attempts"]
+
+    @property
+    def locks(self) -> list[tuple[str, object]]:
+        locks = entries(self.cluster.request("GET", "/v1/locks"))
+        return [(lock["name"], [holder["token"] for holder in lock["holders"]]) for lock in locks]
+
+    def finish(self) -> None:
+        """Let the command end, and check that it ran once and without a gap."""
+        self.cluster.wait_ready()
+        assert (self.locks, len(self._locks), is_dead(self.process)) == (self._locks, 1, False)
+        (self.folder / "go").touch()
+        self.check_result()
+
+    def check_result(self) -> None:
+        run = ended(self.cluster, self.id)
+        assert (run["state"], len(run["attempts"]), len(self.pids)) == ("succeeded", 1, 1)
+        output = next((self.node.data_dir / "output").glob(f"*{quote(self.id, safe='')}.log")).read_text()
+        assert output.split() == [str(n) for n in range(int((self.folder / "count").read_text()))]
+        wait_for(lambda: len(self.node.guardians()) == 1, "the old guardians to exit")
 
 
-def attempts(cluster: Cluster) -> list[dict]:
-    (run,) = cluster.runs("long")
-    return run["attempts"]
+def stop_for_restart(node: Node) -> None:
+    node.signal(signal.SIGUSR2)
+    assert node.process.wait(STOP_S) == 0
 
 
-def pause(*nodes: Node) -> None:
+@contextmanager
+def away(nodes: list[Node], end: Callable[[Node], object] | None = None) -> Iterator[None]:
+    """End the nodes and start them again after the block. Without `end`, pause them."""
     for node in nodes:
-        node.signal(signal.SIGSTOP)
-    time.sleep(OUTAGE_S)
+        end(node) if end else node.signal(signal.SIGSTOP)
+    yield
     for node in nodes:
-        node.signal(signal.SIGCONT)
+        node.spawn() if end else node.signal(signal.SIGCONT)
 
 
-def assert_ends_with_one_attempt(cluster: Cluster) -> None:
-    cluster.wait_ready()
-    (cluster.folder / "go").touch()
-    wait_for(lambda: cluster.runs("long")[0]["state"] == "succeeded", "the run to succeed")
-    assert [each["state"] for each in attempts(cluster)] == ["succeeded"]
-    output = cluster.request("GET", f"/v1/runs/{quote(cluster.runs('long')[0]['id'], safe='')}/log")
-    assert output == b"one\ntwo\n"
+def test_a_young_run_outlives_a_restart_and_then_a_kill_of_its_node(tmp_path: Path) -> None:
+    with cluster_in(tmp_path, size=1) as cluster:
+        run = LongRun(cluster)
+        for end in (stop_for_restart, Node.kill):
+            end(run.node)
+            cluster.start()
+        run.finish()
 
 
-def test_a_run_outlives_a_stall_of_its_node_and_a_lost_majority(tmp_path: Path) -> None:
+def test_a_run_that_ends_while_its_node_is_dead_keeps_its_result(tmp_path: Path) -> None:
+    with cluster_in(tmp_path, size=1) as cluster:
+        run = LongRun(cluster, lost_after="2m")
+        with away([run.node], Node.kill):
+            (tmp_path / "go").touch()
+            wait_for(lambda: is_dead(run.process), "the command to end")
+        cluster.wait_ready()
+        run.check_result()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("end", [None, Node.kill, stop_for_restart], ids=["stall", "kill", "restart"])
+@pytest.mark.parametrize("whom", ["own node", "other nodes"])
+def test_a_long_run_outlives_an_outage(tmp_path: Path, whom: str, end) -> None:
     with cluster_in(tmp_path) as cluster:
-        node = start_run(cluster, lost_after="30s")
-        pause(node)
-        wait_for(lambda: node.log_text().count("session_opened") > 1, "the node's next session")
-        pause(*cluster.others(node))
-        assert_ends_with_one_attempt(cluster)
+        run = LongRun(cluster, lost_after="2m")
+        with away([run.node] if whom == "own node" else cluster.others(run.node), end):
+            time.sleep(OUTAGE_S)
+        run.finish()
 
 
-@pytest.mark.slow  # the first value comes at an age of 10 s
-def test_a_run_gets_its_lost_after_without_any_setting(tmp_path: Path) -> None:
+@pytest.mark.slow
+def test_a_long_run_outlives_a_partition(tmp_path: Path) -> None:
+    if reason := unavailable_reason():
+        pytest.skip(reason)
+    with Network(3) as network, cluster_in(tmp_path, network=network) as cluster:
+        run = LongRun(cluster, lost_after="2m")
+        network.disconnect([network.hosts[cluster.nodes.index(run.node)]])
+        time.sleep(20)
+        network.heal()
+        run.finish()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("lost_after", "end"), [("0s", stop_for_restart), ("0s", Node.kill), ("3s", Node.kill), ("2m", Node.stop)]
+)
+def test_a_run_moves_only_after_its_attempt_is_dead(tmp_path: Path, lost_after: str, end) -> None:
+    """Each attempt ignores TERM, and holds a file lock until it is killed."""
+    shell = "trap '' TERM; exec 9> alive; flock -n 9 || touch overlap; echo $$ >> pids; exec sleep 600"
     with cluster_in(tmp_path) as cluster:
-        node = start_run(cluster)
-        time.sleep(11)
-        pause(node)
-        assert_ends_with_one_attempt(cluster)
+        run = LongRun(cluster, shell, lost_after=lost_after, kill_grace="1m")
+        end(run.node)
+        wait_for(lambda: len(run.pids) == 2, "the second attempt")
+        assert (is_dead(run.process), (tmp_path / "overlap").exists()) == (True, False)
+        wait_for(lambda: not run.node.guardians(), "the guardian to exit")
 
 
-@pytest.mark.slow  # the simulator tests this too
-def test_a_run_moves_when_its_lost_after_is_over(tmp_path: Path) -> None:
-    with cluster_in(tmp_path) as cluster:
-        node = start_run(cluster, lost_after="1s")
-        node.kill()
-        wait_for(lambda: len(attempts(cluster)) == 2, "the second attempt")
-        assert attempts(cluster)[0]["reason_code"] == "lost_after_over"
-        (tmp_path / "go").touch()
+@pytest.mark.slow
+@pytest.mark.parametrize("outcome", ["cancelled", "timed_out"])
+def test_a_cancel_and_a_timeout_end_an_adopted_attempt(tmp_path: Path, outcome: str) -> None:
+    with cluster_in(tmp_path, size=1) as cluster:
+        run = LongRun(cluster, timeout="10s" if outcome == "timed_out" else "1h")
+        stop_for_restart(run.node)
+        cluster.start()
+        if outcome == "cancelled":
+            cancel(cluster, run.id)
+        assert [attempt["state"] for attempt in ended(cluster, run.id)["attempts"]] == [outcome]
+        assert is_dead(run.process)
+
+
+@pytest.mark.slow
+def test_a_job_class_goes_on_calling_its_node_over_a_restart(tmp_path: Path) -> None:
+    with cluster_in(tmp_path, flags=IMPORT) as cluster:
+        wait_for_import(cluster)
+        run_id = start_run(cluster, "counts-shared", tmp_path)
+        node = cluster[wait_for(lambda: steps(tmp_path), "the first step")[0][1]]
+        for end, away_s in ((stop_for_restart, 7.0), (Node.kill, 0.0)):  # 7 s: longer than the client's timeout
+            with away([node], end):
+                time.sleep(away_s)
+                before = len(steps(tmp_path))
+            wait_for(lambda before=before: len(steps(tmp_path)) > before + 5, "further steps")
+        assert steps(tmp_path)[: before + 5] == [(1, node.name, step + 1) for step in range(before + 5)]
+        assert [attempt["state"] for attempt in run_of(cluster, run_id)["attempts"]] == ["started"]
