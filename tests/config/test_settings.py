@@ -371,3 +371,10 @@ def test_the_addresses_of_mail_server_and_watcher_are_checked() -> None:
     found = problems(**at, smtp="mail", beat="ftp://watch")
     assert "not HOST:PORT" in found["--smtp"]
     assert "must be a URL" in found["--beat"]
+
+
+def test_a_node_can_limit_lost_after() -> None:
+    at = {"peers": "127.0.0.1:1", "self": "127.0.0.1:1"}
+    assert configure(**at).lost_after_max_ms == 30 * 86_400_000
+    assert configure(**at, lost_after_max="0s").lost_after_max_ms == 0
+    assert "--lost-after-max" in problems(**at, lost_after_max="long")

@@ -231,3 +231,20 @@ def test_an_unreadable_secret_raises_an_error(tmp_path: Path) -> None:
     with pytest.raises(DataDirError, match=r"root\.secret is unreadable"):
         data_dir.own_secret()
     data_dir.close()
+
+
+def test_a_reboot_changes_the_place_and_a_copy_also_the_machine(tmp_path: Path, monkeypatch) -> None:
+    boot_id = tmp_path / "boot_id"
+    monkeypatch.setattr("peercron.node.data_dir.BOOT_ID", boot_id)
+    monkeypatch.setattr("peercron.node.data_dir.machine_identity", lambda: "cafe 00:0a")
+    original, copy = DataDir(tmp_path / "a"), DataDir(tmp_path / "b")
+    assert original.place() == "", "without the id of the boot, a clone would have the same place"
+    boot_id.write_text("1")
+    place, machine = original.place(), original.machine()
+    assert (copy.place() == place, copy.machine() == machine, "cafe" in machine) == (False, False, False)
+    boot_id.write_text("2")
+    assert (original.place() == place, original.machine() == machine) == (False, True)
+    monkeypatch.setattr("peercron.node.data_dir.machine_identity", lambda: "")
+    assert original.machine() == ""
+    original.close()
+    copy.close()

@@ -443,3 +443,21 @@ async def test_changed_settings_are_reported_once(monkeypatch: pytest.MonkeyPatc
         await asyncio.sleep(0)
     assert len(sent) == 2, "one command opens the session, and one reports the settings"
     at.running.cancel()
+
+
+async def test_a_new_session_lists_what_the_node_holds_from_level_4_on(monkeypatch: pytest.MonkeyPatch) -> None:
+    at = Boot(monkeypatch)
+    at.held, listed = (("1/1", 7),), []
+    monkeypatch.setattr(at, "describe", lambda: replace(INFO, level=LEVEL, place="here"))
+
+    async def submit(command: OpenSession, timeout_s: float) -> Verdict:
+        listed.append((command.session, command.adopt, command.info.place))
+        return await at.submit(command, timeout_s)
+
+    at.proposals.submit = submit
+    await until(lambda: len(listed) == 2)
+    at.apply(ExpireSession("a", 1))
+    await at.wait_open(2)
+    assert listed == [(1, (), ""), (1, (), "here"), (2, at.held, "here")]
+    assert at.losses == [False], "only the attempts without a lost_after were ended"
+    at.running.cancel()

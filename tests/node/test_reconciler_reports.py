@@ -413,3 +413,18 @@ async def test_a_refused_end_is_reported_again_unless_the_cluster_has_decided(
     (key,) = stage.running
     stage.finish(key)
     assert await settled(stage) == [AttemptFinished] * reports
+
+
+async def test_an_end_is_reported_again_if_the_session_has_just_ended(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The next session adopts the attempt. Without the report, the attempt would stay live for ever."""
+    monkeypatch.setattr(dispatching, "REPORT_PAUSE_S", 0)
+    stage = Stage(1)
+    (key,) = stage.running
+    stage.reconciler.inherit()
+    stage.refusals.append(Refused(1, Refusal.STALE_SESSION, ""))
+    stage.reconciler.after_turn(1)
+    stage.finish(key)
+    assert (stage.launched, stage.reconciler.held, stage.forgotten) == ([], (key,), [])
+    assert await settled(stage) == [AttemptFinished, AttemptFinished]
+    stage.reconciler.after_turn(1)
+    assert (stage.reconciler.held, stage.forgotten) == ((), [key])

@@ -272,3 +272,14 @@ async def test_a_leader_ends_each_silent_session_once_its_lease_is_over() -> Non
     await pass_time(100)
     assert ended == [ExpireSession("b", 1)] * 2, "a command that failed is repeated"
     stage.sessions.close()
+
+
+async def test_a_renewal_is_not_confirmed_if_its_session_has_ended_during_the_proof() -> None:
+    """Otherwise the node's lease could begin after the leader has begun to count for its attempts."""
+    stage = Stage("a", "b")
+    stage.sessions.lead()
+    members = stage.sessions._machine.state.members
+    stage.sessions.on_mail("b", "renew", (1, 1, None, None))
+    members["b"] = replace(members["b"], open=False)
+    await until(lambda: stage.driver.urgent)
+    assert stage.driver.replica.mails == []
