@@ -87,6 +87,13 @@ def test_a_duration_of_zero_is_not_ignored(shell: Shell) -> None:
     shell.ok("job", "add", "c", "--retry", "0", "--misfire-window", "0", "--shell", "true")
 
 
+def test_a_lost_after_of_0_differs_from_none(shell: Shell) -> None:
+    for name, flags in {"a": (), "b": ("--lost-after", "0"), "c": ("--lost-after", "2m")}.items():
+        shell.ok("job", "add", name, *flags, "--shell", "true")
+    assert [shell.json("job", "show", name).get("lost_after") for name in "abc"] == [None, "0s", "2m"]
+    assert "lost_after" in shell("job", "add", "d", "--lost-after", "31d", "--shell", "true").stderr
+
+
 def test_an_existing_job_is_replaced_only_with_the_flag_replace(shell: Shell) -> None:
     shell.ok("job", "add", "hello", "--shell", "true")
     again = shell("job", "add", "hello", "--shell", "true")
