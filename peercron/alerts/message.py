@@ -13,11 +13,13 @@ from peercron.core.model.alerts import OF_JOBS, OF_NODES, Notice, NoticeKind, Pr
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.triggers import CronTrigger
 from peercron.core.names import short_name
+from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_runs import has_outcome, unpack_entry
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import zone_named
+from peercron.core.views.disconnected_attempts import confirm_down_advice, earliest_move_ms
 from peercron.core.views.json_rows import instant
 from peercron.text.control_characters import printable
 from peercron.units import counted
@@ -177,9 +179,24 @@ def _details(state: ClusterState, notice: Notice, timezone: str) -> str:
     run = find_run(state, problem.run_id) if problem.run_id else None
     if run is not None:
         lines += _run_lines(state, run, timezone)
+    if problem.kind is ProblemKind.NODE_LOST:
+        lines += _disconnected_lines(state, problem.subject, timezone)
     if problem.kind in OF_JOBS and (success_ms := _last_success_ms(state, problem)):
         lines.append(f"last success: {local_time(success_ms, timezone)}")
     return "\n".join([*lines, f"more: {_command(problem, run)}"])
+
+
+def _disconnected_lines(state: ClusterState, node: str, timezone: str) -> Iterator[str]:
+    """Yield the runs that may still be alive on a lost node."""
+    member_id = next((id_ for id_, member in state.members.items() if member.info.name == node), "")
+    found = disconnected_on(state, member_id)
+    if found:
+        yield f"{counted(len(found), 'run')} may still be alive there; {confirm_down_advice(state, member_id)}"
+    for run, attempt in found[:DETAILED_MAX]:
+        moves = local_time(earliest_move_ms(state, attempt), timezone)
+        yield f"  {short_name(run.job_key)}, run {run.id}: moves at {moves} at the earliest"
+    if len(found) > DETAILED_MAX:
+        yield f"  and {len(found) - DETAILED_MAX} more"
 
 
 def _run_lines(state: ClusterState, run: Run, timezone: str) -> Iterator[str]:

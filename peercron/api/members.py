@@ -24,6 +24,8 @@ class MemberView(TypedDict):
     state: `connected` means reachable, but of unknown health; `up` is the state of the answering node while there is no
         leader; `removed` means that the node is no longer a member, but may still run attempts
     drained: true if it gets no new work
+    stopping: true if it is about to stop, and gets no new work
+    suspect: true if the leader cannot reach it although its session is open; new runs prefer other members
     session: number of the member's session; each new session has a larger number
     applied: index of the last log entry that the member has confirmed
     behind: number of committed log entries that the member has not confirmed yet
@@ -31,6 +33,7 @@ class MemberView(TypedDict):
     rtt_ms: round-trip time
     clock_ms: its wall clock minus the leader's
     running: number of its live attempts
+    disconnected: how many of them are disconnected: their session has ended, but they may still run
     runs_max: maximum number of its live attempts
     level: the newest feature level that its version supports
     open: true if its session is open
@@ -47,6 +50,8 @@ class MemberView(TypedDict):
     dc: NotRequired[str]
     tags: NotRequired[dict[str, str]]
     drained: NotRequired[bool]
+    stopping: NotRequired[bool]
+    suspect: NotRequired[bool]
     session: NotRequired[Count | None]
     session_open: NotRequired[bool]
     applied: NotRequired[Count | None]
@@ -55,6 +60,7 @@ class MemberView(TypedDict):
     rtt_ms: NotRequired[float | None]
     clock_ms: NotRequired[int | None]
     running: NotRequired[Count]
+    disconnected: NotRequired[Count]
     runs_max: NotRequired[Count]
     version: NotRequired[str | None]
     level: NotRequired[Count | None]
@@ -139,6 +145,16 @@ class Uninvited(TypedDict):
     uninvited: str
 
 
+class ConfirmedDown(TypedDict):
+    """A member whose host is confirmed to be off.
+
+    lost: number of disconnected attempts that now count as lost
+    """
+
+    name: str
+    lost: Count
+
+
 class TransferBody(JsonObject):
     """The new leader.
 
@@ -157,7 +173,7 @@ class Leader(TypedDict):
 _MEMBER: Final = {"name": text("name, id or address of a member", minLength=1)}
 #: Path of one member. `name` can be an address, so it may contain a colon. The pattern excludes the endings of actions,
 #: because those paths belong to other routes.
-_PATH: Final = "/v1/members/{name:[^/]+(?<!:drain)(?<!:undrain)}"
+_PATH: Final = "/v1/members/{name:[^/]+(?<!:drain)(?<!:undrain)(?<!:confirm-down)}"
 LIST: Final = Endpoint[NoQuery, MemberList]("listMembers", "GET", "/v1/members", Scope.READ, reads=Reads.BLOCKING)
 ADD: Final = Endpoint[InviteBody, MemberView | Invited](
     "addMember",
@@ -174,6 +190,9 @@ DRAIN: Final = Endpoint[NoQuery, MemberView](
 )
 UNDRAIN: Final = Endpoint[NoQuery, MemberView](
     "undrainMember", "POST", "/v1/members/{name}:undrain", Scope.ADMIN, path_parameters=_MEMBER
+)
+CONFIRM_DOWN: Final = Endpoint[NoQuery, ConfirmedDown](
+    "confirmMemberDown", "POST", "/v1/members/{name}:confirm-down", Scope.ADMIN, path_parameters=_MEMBER
 )
 TRANSFER: Final = Endpoint[TransferBody, Leader](
     "transferLeadership", "POST", "/v1/leader:transfer", Scope.ADMIN, extra_errors=(404,)

@@ -1,6 +1,6 @@
 """Overview: what happens in the cluster now, on one screen."""
 
-from typing import Annotated, Any, Final, TypedDict
+from typing import Annotated, Any, Final, NotRequired, TypedDict
 
 from msgspec import Meta
 
@@ -43,6 +43,7 @@ class LiveAttempt(TypedDict):
     id: id of its run
     attempt: its number
     since: when it started, or was assigned to its node
+    disconnected: true if its node has lost the cluster; else missing
     """
 
     id: str
@@ -52,6 +53,7 @@ class LiveAttempt(TypedDict):
     state: ValueOf[AttemptState]
     scheduled_for: Instant
     since: Instant
+    disconnected: NotRequired[bool]
 
 
 class ComingSlot(TypedDict):

@@ -23,6 +23,9 @@ class AttemptView(TypedDict):
     why_code: stable name of the reason in `why`, for programs; empty: it has none
     cpu_ms: CPU time of all its processes; null: not measured
     peak_bytes: memory of its largest process; null: not measured
+    lost_after_ms: for how long it goes on after its node has lost the cluster; missing: not at all
+    disconnected: true if it is live, but its node has lost the cluster; else missing
+    moves_at: the earliest instant at which a disconnected attempt counts as lost; a change of leader postpones it
     """
 
     n: Number
@@ -40,6 +43,9 @@ class AttemptView(TypedDict):
     why_code: str
     cpu_ms: Count | None
     peak_bytes: Count | None
+    lost_after_ms: NotRequired[Count]
+    disconnected: NotRequired[bool]
+    moves_at: NotRequired[Instant]
 
 
 class ShardView(TypedDict):
@@ -86,7 +92,7 @@ class RunView(TypedDict):
         or event; if the run repeats or follows an earlier run, the slot of the earlier run
     manual: true if somebody asked for this run; false if a schedule, an event or an earlier run started it
     params: values that this run was given
-    reason: why the run is waiting, or the reason for its outcome
+    reason: why the run is waiting, or the reason for its outcome; also names a disconnected attempt that holds it up
     reason_code: stable name of the reason, for programs; empty: it has none
     cause: the event that started it, or the run that it repeats; else empty
     not_before: the next attempt does not start before this instant

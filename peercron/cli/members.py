@@ -12,6 +12,7 @@ from peercron.cli.options import Options, common, confirm, options_of, yes_optio
 from peercron.cli.output import Column, print_message, print_record, print_rows, short_duration
 from peercron.client.request_encoding import checked_name
 from peercron.errors import Refused
+from peercron.units import counted
 
 if TYPE_CHECKING:
     from peercron.api.members import MemberList, MemberView
@@ -32,7 +33,14 @@ def _state(row: MemberView) -> str:
     state = str(row.get("state") or "–")
     if silent_ms := row.get("silent_ms"):
         state = f"{state} for {short_duration(silent_ms)}"
-    return f"{state}, drained" if row.get("drained") else state
+    is_suspect = row.get("suspect") and row.get("state") != "unreachable"
+    marks = {"drained": row.get("drained"), "stopping": row.get("stopping"), "suspect": is_suspect}
+    return ", ".join([state, *(mark for mark, is_set in marks.items() if is_set)])
+
+
+def _running(row: MemberView) -> str:
+    disconnected = row.get("disconnected")
+    return _text(row.get("running")) + (f" ({disconnected} disconnected)" if disconnected else "")
 
 
 #: Columns of `member list`. `peercron status` also uses them, and `peercron top` uses some of them.
@@ -47,7 +55,7 @@ COLUMNS: tuple[Column[MemberView], ...] = (
     Column("BEHIND", lambda row: _text(row.get("behind"))),
     Column("RTT", lambda row: _text(row.get("rtt_ms"), " ms")),
     Column("CLOCK", lambda row: _text(row.get("clock_ms"), " ms", signed=True)),
-    Column("RUNNING", lambda row: _text(row.get("running"))),
+    Column("RUNNING", _running),
     Column("VERSION", lambda row: _text(row.get("version"))),
     Column("LEVEL", lambda row: _text(row.get("level")), wide=True),
 )
@@ -153,6 +161,28 @@ def drain(name: str, wait: bool) -> None:
 def undrain(name: str) -> None:
     """Let a drained member get new runs again."""
     _change(options_of(), name, is_drained=False)
+
+
+@member.command("confirm-down")
+@named("name")
+@yes_option
+@common()
+def confirm_down(name: str, yes: bool) -> None:
+    """Confirm that the host of a member is off, so that its disconnected attempts move at once.
+
+    Make sure first: a host that is only cut off still runs them. Each run is then alive twice, and each of its locks
+    has two holders. Refused while the member's session is open.
+    """
+    from peercron.api import members as api
+    from peercron.api.endpoint import NoQuery
+
+    options, parameters = options_of(), {"name": checked_name("member", name)}
+    cost = f"if {name} is only cut off, its runs will be alive twice, and their locks will have two holders"
+    confirm(f"{cost}\nis the host of {name} really off?", yes=yes)
+    answer = options.call(api.CONFIRM_DOWN, NoQuery(), parameters)
+    if not options.for_people:
+        print_record(options, answer, (), name="name")
+    print_message(options, f"{answer['name']} is confirmed down: {counted(answer['lost'], 'attempt')} lost")
 
 
 def _change(options: Options, name: str, *, is_drained: bool, wait: bool = False) -> None:

@@ -242,7 +242,18 @@ def _print_colored_table(
 
 
 _GOOD = ("succeeded", "leader", "active", "healthy")
-_BAD = ("failed", "lost", "refused", "timed_out", "missed", "unreachable", "halted", "degraded", "no leader")
+_BAD = (
+    "disconnected",
+    "failed",
+    "lost",
+    "refused",
+    "timed_out",
+    "missed",
+    "unreachable",
+    "halted",
+    "degraded",
+    "no leader",
+)
 _DIM = ("paused", "skipped", "cancelled", "unknown", "–")
 
 

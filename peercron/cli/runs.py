@@ -92,7 +92,7 @@ def run_columns(options: Options) -> tuple[Column[RunView], ...]:
         Column("RUN", lambda row: row["id"]),
         Column("JOB", lambda row: short_name(row["job"])),
         Column("SLOT", lambda row: format_instant(row["scheduled_for"], options)),
-        Column("STATE", lambda row: row["state"]),
+        Column("STATE", _state),
         Column("NODE", _node),
         Column("ATTEMPTS", lambda row: str(_count_attempts(row))),
         Column("TOOK", _took),
@@ -101,6 +101,15 @@ def run_columns(options: Options) -> tuple[Column[RunView], ...]:
         Column("FLOW", lambda row: row.get("flow") or "–", wide=True),
         Column("REASON", lambda row: row["reason"] or "–", wide=True),
     )
+
+
+def _state(row: RunView) -> str:
+    return f"{row['state']}, disconnected" if _is_disconnected(row) else row["state"]
+
+
+def _is_disconnected(row: RunView) -> bool:
+    tries = [*row["attempts"], *(shard["attempt"] for shard in row.get("shards", ()))]
+    return any(attempt and attempt.get("disconnected") for attempt in tries)
 
 
 def _count_attempts(row: RunView) -> int:
@@ -146,7 +155,7 @@ def show(run_id: str) -> None:
         ("slot", row["scheduled_for"]),
         ("params", ", ".join(f"{name}={value}" for name, value in row["params"].items())),
         ("payload", _payload(row.get("payload"))),
-        ("state", row["state"]),
+        ("state", _state(row)),
         ("mode", row["mode"] or ""),
         ("reason", row["reason"]),
         ("flow", row.get("flow") or ""),
@@ -181,6 +190,7 @@ def _shard(shard: ShardView) -> str:
 def _attempt(attempt: AttemptView) -> str:
     code = f", exit {attempt['exit_code']}" if attempt["exit_code"] is not None else ""
     times = " – ".join(filter(None, (attempt["started_at"], attempt["finished_at"])))
+    code += ", disconnected" if attempt.get("disconnected") else ""
     text = f"{attempt['state']} on {attempt['node']}{code}, token {attempt['token']}  {times}"
     text += f"  ({attempt['reason']})" if attempt["reason"] else ""
     if peak_bytes := attempt.get("peak_bytes"):  # release 0.2.0 does not measure it
@@ -224,6 +234,8 @@ def cancel(run_ids: tuple[str, ...]) -> None:
             row = options.call(api.CANCEL, NoFields(), run_parameters(run_id))
             rows.append(row)
             print_message(options, f"run {run_id}: {'cancelling' if row['state'] == 'running' else row['state']}")
+            if _is_disconnected(row):
+                print_message(options, row["reason"])
 
 
 @run.command()

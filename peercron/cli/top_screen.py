@@ -164,7 +164,7 @@ def _runs(at_ms: int) -> Sequence[Column[LiveAttempt]]:
     return (
         Column("JOB", lambda row: short_name(row["job"])),
         Column("NODE", lambda row: row["node"]),
-        Column("STATE", lambda row: row["state"]),
+        Column("STATE", lambda row: "disconnected" if row.get("disconnected") else row["state"]),
         Column("FOR", lambda row: short_duration(max(0, at_ms - parse_instant_ms(row["since"])))),
         Column("TRY", lambda row: str(row["attempt"])),
     )

@@ -23,6 +23,7 @@ from prometheus_client.core import Metric
 from peercron.api.cluster import Status
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_statistics import Statistics
+from peercron.core.queries.disconnected_attempts import all_disconnected
 from peercron.metrics.cluster import cluster_metrics
 from peercron.metrics.families import MS_PER_S, by_one_label, counter, counters, gauge, gauges, histogram
 from peercron.net.tls.certificates import NodeCertificates
@@ -169,3 +170,8 @@ def _members(state: ClusterState, status: Status, *, leads: bool) -> Iterator[Me
         "peercron_member_sessions", "Members with an open session. A member without one gets no work.", sessions
     )
     yield gauge("peercron_members_drained", "Drained members, which get no new work.", len(state.drained))
+    yield gauge(
+        "peercron_attempts_disconnected",
+        "Attempts of the whole cluster that may still run, although their node has lost its session.",
+        len(all_disconnected(state)),
+    )

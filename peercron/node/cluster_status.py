@@ -18,8 +18,10 @@ from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import LEVEL, RELEASES, members_behind
 from peercron.core.model.members import VOTING, Invitation, Role, Seat
+from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import TZDATA_VERSION
+from peercron.core.views.disconnected_attempts import member_notes
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.membership.last_seen import LastSeen
 from peercron.units import counted, format_duration
@@ -207,6 +209,8 @@ class ClusterStatus:
             "role": str(seat.role),
             "state": member_state,
             "drained": seat.id in state.drained,
+            "stopping": bool(row and row.stopping),
+            "suspect": bool(row and row.suspect),
             "session": row.session if row else None,
             "session_open": bool(row and row.open),
             "applied": status.match or None,
@@ -215,6 +219,7 @@ class ClusterStatus:
             "rtt_ms": None if status.rtt_ms is None else round(status.rtt_ms, 3),
             "clock_ms": status.clock_ms,
             "running": len(state.live_attempts.get(seat.id, ())),
+            "disconnected": len(disconnected_on(state, seat.id)),
             "version": row.info.version if row else None,
             "level": row.info.level if row else None,
         }
@@ -235,9 +240,11 @@ class ClusterStatus:
         return "up" if is_self else "connected" if seat.id in self._driver.connected else "unreachable"
 
     def _removed(self) -> list[MemberView]:
-        """Return rows for removed members whose session is still open. Their attempts may still run."""
+        """Return rows for removed members whose session is still open, or whose attempts may still run."""
         state, seats = self._state(), {seat.id for seat in self.seats}
-        removed = [row for row in state.members.values() if row.info.id not in seats and row.open]
+        removed = [
+            row for id_, row in state.members.items() if id_ not in seats and (row.open or id_ in state.live_attempts)
+        ]
         return [
             {
                 "name": row.info.name,
@@ -246,6 +253,7 @@ class ClusterStatus:
                 "role": str(row.info.role),
                 "state": "removed",
                 "running": len(state.live_attempts.get(row.info.id, ())),
+                "disconnected": len(disconnected_on(state, row.info.id)),
             }
             for row in removed
         ]
@@ -264,6 +272,7 @@ class ClusterStatus:
             if (silent_ms := member["silent_ms"] or 0) >= SILENCE_NOTED_MS:
                 silence = format_duration(silent_ms // 1000 * 1000)
                 notes.append(Note("member_unreachable", f"{member['name']} has been unreachable for {silence}"))
+        notes += [Note("attempts_disconnected", text) for text in member_notes(self._state())]
         if replica.clocks.suspect:
             off_ms = replica.clocks.deviation_ms()
             text = f"the clock of this node is {off_ms} ms off the median of all clocks, so this node should not lead"

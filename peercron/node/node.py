@@ -125,14 +125,7 @@ class Node:
         self.membership = self._build_membership()
         self._network = dependencies.network(identity, self.driver, self.membership.own)
         self.sessions = self._build_sessions()
-        self.status = ClusterStatus(
-            cluster=settings.cluster,
-            driver=self.driver,
-            sessions=self.sessions,
-            last_seen=self.membership.last_seen,
-            state=self._state,
-            now_s=self.clock.monotonic,
-        )
+        self.status = self._build_status()
         self.import_problems = ImportProblems(self.driver, self.status.name_of, self.clock.monotonic)
 
         # Parts that run work on this node.
@@ -180,6 +173,16 @@ class Node:
             timers=self.settings.timers,
             clock=self.clock,
             was_moved=self._was_moved,
+        )
+
+    def _build_status(self) -> ClusterStatus:
+        return ClusterStatus(
+            cluster=self.settings.cluster,
+            driver=self.driver,
+            sessions=self.sessions,
+            last_seen=self.membership.last_seen,
+            state=self._state,
+            now_s=self.clock.monotonic,
         )
 
     def _build_reconciler(self) -> Reconciler:

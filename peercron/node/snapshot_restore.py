@@ -17,6 +17,7 @@ from peercron.core.apply.audit import change_of
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
+from peercron.core.views.disconnected_attempts import member_notes
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused, SnapshotDamaged
 from peercron.node.commit import TIMEOUT_S, log_change
 from peercron.node.port import NodePort
@@ -128,7 +129,8 @@ async def _end_runs(node: NodePort, restore_id: str) -> None:
                 await node.wait_changed(node.state.index, END_RUNS_S)
     except TimeoutError:
         left = sum(map(len, node.state.live_attempts.values()))
-        detail = f"still running after {END_RUNS_S:g} s: {counted(left, 'attempt')}; cancel their runs and try again"
+        advice = "; ".join(member_notes(node.state)) or "cancel their runs and try again"
+        detail = f"still running after {END_RUNS_S:g} s: {counted(left, 'attempt')}; {advice}"
         raise Refused("not_ready", detail) from None
 
 

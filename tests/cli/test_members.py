@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import json
+from types import SimpleNamespace
 
 import pytest
 
 from peercron.cli import members, options
 from peercron.core.apply.raft_configuration import configure
+from peercron.core.commands.members import DrainMember
+from peercron.core.commands.runs import RunJob
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.errors import Refused
 from tests.cli.conftest import Shell
+from tests.core.builders import done, finished, only_run, put, started
 
 
 @pytest.fixture
@@ -97,3 +101,27 @@ def test_the_state_column_shows_silence_and_drain() -> None:
 def test_members_are_listed_with_their_datacentre(shell: Shell) -> None:
     assert shell.json("member", "list")[0]["dc"] == "east"
     assert shell.ok("member", "list", "-o", "name") == "n1\n"
+
+
+def test_confirm_down_says_what_a_wrong_answer_costs(cluster: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(options, "sys", Terminal)
+    declined = cluster("member", "confirm-down", "n1", stdin="n\n")
+    assert (declined.exit_code, "its runs will be alive twice" in declined.stderr) == (130, True)
+
+
+def test_confirm_down_is_refused_for_a_member_that_is_online_or_unknown(cluster: Shell) -> None:
+    online = cluster("member", "confirm-down", "n1")
+    assert (online.exit_code != 0, "n1" in online.stderr, online.stdout) == (True, True, "")
+    assert cluster("member", "confirm-down", "n9").exit_code == 3
+
+
+@pytest.mark.parametrize("undrained", [False, True])
+def test_drain_waits_until_the_runs_have_ended(cluster: Shell, monkeypatch: pytest.MonkeyPatch, undrained) -> None:
+    state = cluster.node.state
+    put(state)
+    done(state, RunJob("default/job"))
+    steps = [started(only_run(state)), DrainMember("id-n1", False) if undrained else finished(only_run(state))]
+    monkeypatch.setattr(members, "time", SimpleNamespace(sleep=lambda _: done(state, steps.pop(0))))
+    result = cluster("member", "drain", "n1", "--wait")
+    assert steps == []
+    assert (result.exit_code == 0, "n1 has no active runs" in result.stdout) == (not undrained, not undrained)

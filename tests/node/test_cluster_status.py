@@ -289,7 +289,7 @@ def test_a_row_has_all_values_of_a_member() -> None:
     for name, row in rows.items():
         id_ = name.lower()
         own = {"name": name, "id": id_, "address": f"{id_}:7400", "http": f"{id_}:8400", "drained": name == "C"}
-        assert view.members[name] == own | same | row
+        assert view.members[name] == own | same | row | {"disconnected": 0, "stopping": False, "suspect": False}
 
 
 def test_an_old_status_of_the_leader_does_not_count() -> None:

@@ -22,6 +22,7 @@ from peercron.core.queries.packed_runs import has_outcome, unpack_entry
 from peercron.core.queries.runs import packed_since
 from peercron.core.reasons import first_code, words
 from peercron.core.views.capacity_shortages import ADVICE, due_ms, full_members, shortages
+from peercron.core.views.disconnected_attempts import disconnection
 from peercron.core.views.json_rows import instant
 from peercron.units import counted, span
 
@@ -78,6 +79,7 @@ def of_waiting(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
         if now_ms - since_ms >= WAITS_LONG_MS and not full_members(state, run):
             reason = words(run.reason) or "no eligible node is online"
             what = f"run {run.id} has waited for {span(now_ms - since_ms)}: {reason}"
+            what += f"; {cause}" if (cause := disconnection(state, run, now_ms)) else ""
             # A wait for a lock or a pool can be intended. A run that no node can take is a problem.
             found = note if eligible(state, definition_for_placement(job, run)) else warning
             yield found("run_waits", f"job {run.job_key}", what, f"peercron job explain {short_name(run.job_key)}")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
@@ -37,6 +37,7 @@ from peercron.core.reconciler.slice_mode import guard_band_conflict
 from peercron.core.schedule.slots import ScheduleError, next_slot
 from peercron.core.schedule.zones import zone_named
 from peercron.core.views.capacity_shortages import ADVICE, full_members, shortages
+from peercron.core.views.disconnected_attempts import disconnection
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -50,10 +51,11 @@ SLICE_SLOTS_EXPLAINED = 20
 LIVE_FLOWS_EXPLAINED = 5
 
 
-def explain(state: ClusterState, job: Job) -> Explanation:
+def explain(state: ClusterState, job: Job, now_ms: int | None = None) -> Explanation:
     """Return a JSON object that explains why the job runs or does not run, and what it waits for.
 
-    Its field `why` lists sentences, the most important one first. The other fields have data for programs.
+    Its field `why` lists sentences, the most important one first. The other fields have data for programs. Without
+    `now_ms`, the sentences say at what time a disconnected attempt moves, instead of how soon.
     """
     live = [state.runs[run_id] for run_id in state.live_runs.get(job.uid, ())]
     nodes = {member.info.name: ineligibility(state, job.definition, member) for member in state.members.values()}
@@ -61,6 +63,7 @@ def explain(state: ClusterState, job: Job) -> Explanation:
         "job": job.key,
         "why": [
             *_pauses(state, job),
+            *_disconnections(state, live, now_ms),
             *_live_runs(state, job, live),
             *_full_nodes(state, job, live),
             *_live_flows(state, job),
@@ -93,6 +96,14 @@ def _local_time(job: Job, at_ms: int) -> str:
     if zone is None:
         return f"{datetime.fromtimestamp(at_ms // 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
     return f"{datetime.fromtimestamp(at_ms // 1000, zone):%Y-%m-%d %H:%M:%S} {zone.key}"
+
+
+def _disconnections(state: ClusterState, live: list[Run], now_ms: int | None) -> Iterable[str]:
+    """Return a sentence for each disconnected attempt of the job. If it has none, for those that its runs wait for."""
+    working = list(_working(state, live))
+    own = [(run, disconnection(state, run, now_ms)) for run in working if run.live_attempt]
+    found = [f"run {run.id}: {cause}" for run, cause in own if cause]
+    return found or dict.fromkeys(filter(None, (disconnection(state, run, now_ms) for run in working)))
 
 
 def _live_runs(state: ClusterState, job: Job, live: list[Run]) -> Iterator[str]:

@@ -13,6 +13,7 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.runs import LIVE_RUN_STATES, Attempt, LedgerEntry, Run, RunState
 from peercron.core.placement.modes.turns import turn_order
 from peercron.core.placement.shard_actions import live_shards
+from peercron.core.queries.disconnected_attempts import disconnected_on, is_disconnected
 from peercron.core.queries.incoming_payloads import payload_of
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_flows import flow_of_slot
@@ -20,6 +21,7 @@ from peercron.core.queries.queue_item_runs import item_of
 from peercron.core.queries.runs import find_entry, find_run, last_entry, run_of_shard
 from peercron.core.reasons import code_of, words
 from peercron.core.reasons.outcomes import attempt_code, outcome_code
+from peercron.core.views.disconnected_attempts import disconnection, earliest_move_ms
 
 if TYPE_CHECKING:
     from peercron.api import jobs as jobs_api
@@ -56,7 +58,7 @@ def run_view(state: ClusterState, run: Run) -> RunView:
         "manual": run.manual,
         "state": run.state.value,
         "params": dict(run.params),
-        "reason": words(run.reason),
+        "reason": _reason(state, run),
         "reason_code": outcome_code(run.state, run.reason),
         "cause": words(run.cause),
         "cancel_requested": run.cancel_requested,
@@ -75,6 +77,12 @@ def run_view(state: ClusterState, run: Run) -> RunView:
         view["payload"] = payload
     _add_shards(view, state, run)
     return view
+
+
+def _reason(state: ClusterState, run: Run) -> str:
+    """Return the run's reason. If the run has a disconnected attempt or waits for one, the reason also says so."""
+    cause = disconnection(state, run) if run.state in LIVE_RUN_STATES else ""
+    return "; ".join(filter(None, (words(run.reason), cause)))
 
 
 def _payload_view(state: ClusterState, run: Run) -> PayloadView | None:
@@ -121,7 +129,7 @@ def _shard_view(state: ClusterState, shard: Run) -> ShardView:
         "n": shard.shard,
         "node": name_of(state, shard.member),
         "state": shard.state.value,
-        "reason": words(shard.reason),
+        "reason": _reason(state, shard),
         "reason_code": outcome_code(shard.state, shard.reason),
         "attempt": _attempt_view(state, last) if last is not None else None,
     }
@@ -249,11 +257,14 @@ def member_view(state: ClusterState, member: Member) -> MemberView:
         "running": len(state.live_attempts.get(info.id, ())),
         "runs_max": info.runs_max,
         "drained": info.id in state.drained,
+        "stopping": member.stopping,
+        "suspect": member.suspect,
+        "disconnected": len(disconnected_on(state, info.id)),
     }
 
 
 def _attempt_view(state: ClusterState, attempt: Attempt) -> AttemptView:
-    return {
+    view: AttemptView = {
         "n": attempt.n,
         "node": name_of(state, attempt.member),
         "token": attempt.token,
@@ -270,6 +281,11 @@ def _attempt_view(state: ClusterState, attempt: Attempt) -> AttemptView:
         "cpu_ms": attempt.cpu_ms or None,
         "peak_bytes": attempt.peak_bytes or None,
     }
+    if attempt.lost_after_ms:
+        view["lost_after_ms"] = attempt.lost_after_ms
+    if is_disconnected(state, attempt):
+        view["disconnected"], view["moves_at"] = True, instant(earliest_move_ms(state, attempt))
+    return view
 
 
 def _run_view_of_entry(state: ClusterState, entry: LedgerEntry, job_key: str, flow: str) -> RunView:

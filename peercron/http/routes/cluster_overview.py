@@ -11,6 +11,7 @@ from aiohttp import web
 
 from peercron.api import overview as api
 from peercron.core.cluster_state import ClusterState
+from peercron.core.queries.disconnected_attempts import is_disconnected
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.views import json_rows as views
 from peercron.http.endpoints import serves
@@ -105,7 +106,7 @@ def _live_attempts(state: ClusterState, limit: int) -> list[api.LiveAttempt]:
 def _attempt_view(state: ClusterState, run_id: str) -> api.LiveAttempt:
     run = state.runs[run_id]
     attempt = run.attempts[-1]
-    return {
+    view: api.LiveAttempt = {
         "id": run.id,
         "job": run.job_key,
         "node": name_of(state, attempt.member),
@@ -114,6 +115,9 @@ def _attempt_view(state: ClusterState, run_id: str) -> api.LiveAttempt:
         "scheduled_for": views.instant(run.slot_ms),
         "since": views.instant(attempt.started_ms or attempt.assigned_ms),
     }
+    if is_disconnected(state, attempt):
+        view["disconnected"] = True
+    return view
 
 
 def _longest_queues(state: ClusterState, limit: int) -> list[str]:

@@ -10,7 +10,7 @@ from peercron.api import members as api
 from peercron.api.endpoint import NoQuery
 from peercron.config.settings import Settings
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands.members import DrainMember, Invite, Uninvite
+from peercron.core.commands.members import ConfirmDown, DrainMember, Invite, Uninvite
 from peercron.core.model.members import Role
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.views import json_rows
@@ -93,6 +93,24 @@ async def _set_drained(request: web.Request, *, is_drained: bool) -> api.MemberV
     member = require_member(state, request.match_info["name"])
     await commit(request, DrainMember(member, is_drained))
     return _member_view(node_of(request), member)
+
+
+@serves(api.CONFIRM_DOWN)
+async def confirm_down(request: web.Request, _: NoQuery) -> api.ConfirmedDown:
+    """Confirm that a member's host is off, so that its disconnected attempts are lost at once.
+
+    If they still run, their runs are then alive twice, and their locks have two holders. Refused while the member's
+    session is open, unless it has moved to another host and left attempts on the earlier one.
+    """
+    word, state = request.match_info["name"], await fresh_state(request)
+    removed = (id_ for id_, row in state.members.items() if word in (id_, row.info.name, row.info.address))
+    member = find_member(state, word) or next(removed, None)
+    if member is None:
+        raise _unknown_member(state, word)
+    name = name_of(state, member)
+    done = await commit(request, ConfirmDown(member))
+    assert isinstance(done.value, int), "ConfirmDown returns a number"
+    return {"name": name, "lost": done.value}
 
 
 @serves(api.TRANSFER)

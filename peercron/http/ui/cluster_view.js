@@ -26,14 +26,18 @@ const adding = h("p", {}, quiet("To add a node: "), h("code", {}, "peercron memb
 
 /** Draw the buttons that drain a member, make it the leader, or remove it. */
 function actions(ui, row) {
-  if (["invited", "removed"].includes(row.state)) return "";
+  if (row.state === "invited") return "";
   const path = `/v1/members/${part(row.name)}`;
   const line = (verb) => `peercron member ${verb} ${quoted(row.name)}`;
   const asked = (text, word, send, verb) => ui.ask([h("p", { id: "question" }, text), h("p", {}, h("code", {}, line(verb)))], word, () => ui.attempt(line(verb), send, () => `${row.name}: ${verb} `));
+  const off = () => asked(`Is the host of ${row.name} really off? If it is only cut off, its runs will be alive twice, and their locks will have two holders.`, "Confirm down", () => write(`${path}:confirm-down`), "confirm-down");
+  const confirmDown = row.disconnected ? [button("Confirm down", line("confirm-down"), off, { class: "danger" }), " "] : "";
+  if (row.state === "removed") return confirmDown;
   const drain = () => asked(`Drain ${row.name}? It gets no new runs, and its live runs continue.`, "Drain", () => write(`${path}:drain`), "drain");
   const lead = () => asked(`Make ${row.name} the leader?`, "Transfer", () => write("/v1/leader:transfer", { to: row.name }, { tries: 1 }), "transfer");
   const remove = () => asked(`Remove ${row.name} from the cluster? It can only come back as a new member.`, "Remove", () => write(path, undefined, { method: "DELETE", tries: 1 }), "remove");
   return [
+    confirmDown,
     row.drained ? button("Undrain", line("undrain"), () => ui.attempt(line("undrain"), () => write(`${path}:undrain`), () => `${row.name} gets runs again `)) : button("Drain", line("drain"), drain),
     " ",
     row.role === "voter" && row.state === "follower" ? [button("Make leader", line("transfer"), lead), " "] : "",
@@ -46,11 +50,11 @@ function members(ui, status) {
     ["Node", (row) => (row.http && row.name !== status.node ? h("a", { href: page(row), target: "_blank", rel: "opener" }, row.name) : [row.name || row.address, row.name === status.node ? quiet(" (here)") : ""])],
     text("Datacentre", "dc"),
     text("Role", "role"),
-    ["State", (row) => [state(row), row.drained ? " drained" : ""], "last"],
+    ["State", (row) => [state(row), row.drained ? " drained" : "", row.stopping ? " stopping" : "", row.suspect && row.state !== "unreachable" ? " suspect" : ""], "last"],
     number("Behind", "behind"),
     ["Round trip", (row) => (typeof row.rtt_ms === "number" ? `${row.rtt_ms.toFixed(1)} ms` : "–"), "number"],
     ["Clock", (row) => (typeof row.clock_ms === "number" ? `${row.clock_ms > 0 ? "+" : ""}${row.clock_ms} ms` : "–"), "number"],
-    number("Running", "running"),
+    ["Running", (row) => `${row.running ?? "–"}${row.disconnected ? ` (${row.disconnected} disconnected)` : ""}`, "number"],
     text("Version", "version"),
     ["Actions", (row) => actions(ui, row), "buttons"],
   ];

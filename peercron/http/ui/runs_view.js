@@ -70,7 +70,7 @@ export function table_of_runs(caption, rows, named, empty = "none yet", marked =
     ...(marked ? [["", marked, "mark"]] : []),
     ...(named ? [["Job", (row) => to("job", row.job, short(row.job))]] : []),
     ["Run", (row) => to("run", row.id)],
-    ["State", (row) => ended(row.state, row.reason), "last"],
+    ["State", (row) => ended(row.state, row.reason, disconnectedOf(row)), "last"],
     ["Scheduled for", (row) => [clock(row.scheduled_for), row.manual ? " manual" : ""]],
     ["Node", (row) => nodesOf(row).join(", ") || "–"],
     ["Attempts", (row) => attemptsOf(row) || "–", "number"],
@@ -126,8 +126,18 @@ export function run(ui, id) {
   return view;
 }
 
-export function ended(state, reason) {
-  return [badge(state), h("div", { class: "reason" }, reason)];
+/** Return the disconnected attempt of a run or of one of its shards, if there is one. */
+function disconnectedOf(row) {
+  return row.nodes ? undefined : [...row.attempts, ...(row.shards || []).map((shard) => shard.attempt)].find((attempt) => attempt?.disconnected);
+}
+
+/** Draw the mark of a disconnected attempt, with the time at which it moves. */
+function disconnected(attempt) {
+  return attempt?.disconnected ? [" ", h("span", { class: "state degraded" }, "! disconnected"), quiet(" earliest move ", away(attempt.moves_at))] : "";
+}
+
+export function ended(state, reason, attempt) {
+  return [badge(state), disconnected(attempt), h("div", { class: "reason" }, reason)];
 }
 
 function about(row) {
@@ -164,7 +174,7 @@ function attempts(row) {
     number("Attempt", "n"),
     text("Node", "node"),
     number("Token", "token"),
-    ["State", (attempt) => ended(attempt.state, [attempt.reason, attempt.note].filter(Boolean).join("; ")), "last"],
+    ["State", (attempt) => ended(attempt.state, [attempt.reason, attempt.note].filter(Boolean).join("; "), attempt), "last"],
     ["Started", (attempt) => clock(attempt.started_at)],
     ["Ended", (attempt) => clock(attempt.finished_at)],
     ["Took", (attempt) => took(attempt.started_at, attempt.finished_at) || "–", "number"],
@@ -178,7 +188,7 @@ function shards(row) {
   const columns = [
     ["Shard", (shard) => to("run", shard.id, `#${shard.n}`)],
     text("Node", "node"),
-    ["State", (shard) => ended(shard.state, shard.reason), "last"],
+    ["State", (shard) => ended(shard.state, shard.reason, shard.attempt), "last"],
     ["Token", (shard) => shard.attempt?.token ?? "–", "number"],
     ["Exit code", (shard) => shard.attempt?.exit_code ?? "–", "number"],
   ];
