@@ -22,6 +22,7 @@ from peercron.core.commands.tokens import CreateToken
 from peercron.core.feature_level import SINCE
 from peercron.core.model.idempotency import Once
 from peercron.daemon.disconnect_when_killed import free_memory_last
+from peercron.daemon.long_turns import LongTurnLog
 from peercron.daemon.loopback_hostname import listen_for_members
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.daemon.signals import SignalHandlers
@@ -45,6 +46,7 @@ from peercron.execution.guardian_restart import GuardianNotStarted
 from peercron.host.full_disk_errors import disk_full
 from peercron.host.open_files_limit import raise_soft_limit
 from peercron.http.app import Server, serve
+from peercron.http.route_table import route_names
 from peercron.jobspec.commands import seed_command
 from peercron.net.tls.certificates import NodeCertificates
 from peercron.node import Node, NodeApi
@@ -222,6 +224,8 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
     node, api, server, background = running
     gc_tuning = GcTuning()
     gc_tuning.start()
+    long_turns = LongTurnLog(route_names())
+    long_turns.start()
     free_memory_last()
     rename_node(api.name)
     log.info("node_started", extra={"node": api.name, "address": node.settings.self_address, "http": server.url})
@@ -256,6 +260,7 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
         await node.stop(leave=settings.leave_on_terminate and received.stopping.is_set())
         await server.close()
     await background.close()
+    long_turns.stop()
     gc_tuning.stop()
     if isinstance(node.driver.halt_error, DiskFull):
         return _exit_disk_full(node.driver.halt_error)

@@ -80,6 +80,7 @@ REPORTED_ELSEWHERE: Final = frozenset(
         "session_expired",
         "alert_not_sent",
         "output_not_mailed",
+        "long_turn",
     }
 )
 

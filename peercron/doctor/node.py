@@ -15,6 +15,7 @@ from peercron.core.limits import CLOCK_BOUND_MS
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.task_kinds import CommandTask
 from peercron.doctor.logged_warnings import logged_findings
+from peercron.doctor.long_turns import long_turn_findings
 from peercron.net.address import is_loopback, split_address
 from peercron.node.port import NodePort
 from peercron.telemetry.counters import Counters, Gauges
@@ -57,6 +58,7 @@ def node_findings(node: NodePort, now_ms: int) -> Iterator[Finding]:
     yield from _settings(where, node)
     yield from _users_of_jobs(where, node)
     yield from _mail(where, node)
+    yield from long_turn_findings(where, PROBLEMS.all(), now_ms)
     yield from logged_findings(where, PROBLEMS.all(), now_ms)
 
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from importlib import import_module
+from inspect import unwrap
 from pkgutil import iter_modules
+from types import CodeType
 from typing import Final
 
 from peercron.http import routes
@@ -25,3 +28,16 @@ def _fixed_end(route: Route) -> int:
 #: The first matching route handles a request, and a parameter may contain slashes. So /v1/runs/{id}/log must come
 #: before /v1/runs/{id}.
 ROUTES: Final = tuple(sorted(dict.fromkeys(_served()), key=_fixed_end, reverse=True))
+
+
+def route_names() -> dict[CodeType, str]:
+    """Return the code of each handler with the name of its route, such as "GET /v1/jobs/{name}".
+
+    If several routes share their code, the name lists all of them.
+    """
+    without_patterns = re.compile(r"\{(\w+):(?:[^{}]|\{[^{}]*\})*\}")
+    names: dict[CodeType, str] = {}
+    for route in ROUTES:
+        code, name = unwrap(route.handler).__code__, without_patterns.sub(r"{\1}", route.endpoint.path)
+        names[code] = (f"{names[code]} or " if code in names else "") + f"{route.endpoint.method} {name}"
+    return names

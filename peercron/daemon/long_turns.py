@@ -1,0 +1,169 @@
+"""Logs each long turn of the event loop with its cause.
+
+A timer of the loop notes the time. If the timer is overdue, a thread looks at the stack of the loop's thread. When the
+timer fires at last, it logs what the thread has seen most often. This costs nothing for each callback, and needs no
+hook in the event loop, so it also works with uvloop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import sys
+import threading
+from collections import Counter
+from collections.abc import Mapping
+from contextlib import suppress
+from types import CodeType, FrameType
+from typing import Final, NamedTuple
+
+from peercron.clock import Clock, SystemClock, thread_seconds
+
+log = logging.getLogger(__name__)
+
+LONG_S: Final = 0.25
+#: Interval of the timer, and of the looks at the stack during a long turn.
+TICK_S: Final = 0.05
+#: The thread begins to look at the stack when the timer has not fired for this long.
+OVERDUE_S: Final = 0.15
+#: Minimum time between two lines in the log.
+LOG_EVERY_S: Final = 10.0
+#: Maximum number of different stack positions that are counted during one turn.
+POSITIONS_MAX: Final = 100
+assert TICK_S < OVERDUE_S < LONG_S
+
+
+class Position(NamedTuple):
+    """What the event loop is doing: the route, task or callback, and the innermost function of peercron in it."""
+
+    cause: str
+    at: str
+
+
+IDLE: Final = Position("none", "")
+
+
+class Times(NamedTuple):
+    """Elapsed time, and the parts of it in which the loop's thread computed and in which it waited for a processor."""
+
+    elapsed_s: float
+    cpu_s: float
+    queued_s: float
+
+    @property
+    def spent(self) -> str:
+        """Return where most of the time went."""
+        waiting_s = self.elapsed_s - self.cpu_s - self.queued_s
+        return max((self.cpu_s, "computing"), (self.queued_s, "waiting_for_cpu"), (waiting_s, "waiting"))[1]
+
+
+class LongTurnLog:
+    """Watches the running event loop between `start` and `stop`.
+
+    Args:
+        names: names for the code of some functions, such as the handlers of routes. If such a function is on the
+            stack, it is the cause. Otherwise the cause is the outermost function of the task or callback.
+    """
+
+    def __init__(self, names: Mapping[CodeType, str], clock: Clock | None = None) -> None:
+        self._names, self._clock = names, clock or SystemClock()
+        self._loop, self._loop_thread = asyncio.get_running_loop(), threading.get_ident()
+        self._stopped = threading.Event()
+        self._timer: asyncio.Handle | None = None
+        #: File descriptor of the kernel's scheduling statistics for the loop's thread. None: the system has none.
+        self._schedstat: int | None = None
+        #: The functions that call the callbacks of the loop. They are at the bottom of every stack.
+        self._base: frozenset[CodeType] = frozenset()
+        self._last = self._times()
+        self._seen: Counter[Position] = Counter()
+        #: The longest turn that is not logged yet, and the number of such turns.
+        self._longest: tuple[Times, Position] | None = None
+        self._turns = 0
+        self._logged_s = float("-inf")
+
+    def start(self) -> None:
+        with suppress(OSError):
+            self._schedstat = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
+        self._timer = self._loop.call_soon(self._begin)
+
+    def stop(self) -> None:
+        self._stopped.set()
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._schedstat is not None:
+            os.close(self._schedstat)
+            self._schedstat = None
+
+    def _begin(self) -> None:
+        self._base = frozenset(frame.f_code for frame in _stack(self._loop_thread)) - {_stack.__code__}
+        self._last = self._times()
+        self._timer = self._loop.call_later(TICK_S, self._tick)
+        with suppress(RuntimeError):  # the system allows no more threads; turns are then logged without a cause
+            threading.Thread(target=self._watch, name="long-turns", daemon=True).start()
+
+    def _times(self) -> Times:
+        queued_ns = 0
+        if self._schedstat is not None:
+            with suppress(OSError, ValueError, IndexError):
+                queued_ns = int(os.pread(self._schedstat, 100, 0).split()[1])
+        return Times(self._clock.monotonic(), thread_seconds(), queued_ns / 1e9)
+
+    def _tick(self) -> None:
+        self._timer = self._loop.call_later(TICK_S, self._tick)
+        before, now = self._last, self._times()
+        self._last = now
+        seen, self._seen = self._seen, Counter()
+        if now.elapsed_s - before.elapsed_s > LONG_S:
+            turn = Times(*(after - earlier for after, earlier in zip(now, before, strict=True)))
+            self._turns += 1
+            if self._longest is None or turn > self._longest[0]:
+                self._longest = turn, _most_seen(dict(seen))
+        if self._longest is not None and now.elapsed_s - self._logged_s >= LOG_EVERY_S:
+            turn, position = self._longest
+            times = {"took_ms": round(turn.elapsed_s * 1_000), "cpu_ms": round(turn.cpu_s * 1_000), "spent": turn.spent}
+            log.warning("long_turn", extra=times | position._asdict() | {"turns": self._turns})
+            self._longest, self._turns, self._logged_s = None, 0, now.elapsed_s
+
+    def _watch(self) -> None:
+        """Count the positions of the loop while its timer is overdue. Runs in a thread."""
+        wait_s = OVERDUE_S
+        while not self._stopped.wait(max(wait_s, TICK_S)):
+            seen = self._seen
+            wait_s = self._last.elapsed_s + OVERDUE_S - self._clock.monotonic()
+            if wait_s <= 0 and len(seen) < POSITIONS_MAX:
+                seen[self._position()] += 1
+
+    def _position(self) -> Position:
+        frames = [frame for frame in _stack(self._loop_thread) if frame.f_code not in self._base]
+        frames = [frame for frame in frames if _module(frame) not in ("selectors", __name__)]
+        own = [frame for frame in frames if _module(frame).startswith("peercron.")] or frames
+        if not own:
+            return IDLE
+        named = (self._names[frame.f_code] for frame in frames if frame.f_code in self._names)
+        return Position(next(named, _function(own[-1])), f"{_function(own[0])}:{own[0].f_lineno}")
+
+
+def _most_seen(seen: Mapping[Position, int]) -> Position:
+    """Return the most frequent position of the most frequent cause."""
+    causes: Counter[str] = Counter()
+    for position, count in seen.items():
+        causes[position.cause] += count
+    return max(seen, key=lambda position: (causes[position.cause], seen[position]), default=IDLE)
+
+
+def _stack(thread: int) -> list[FrameType]:
+    """Return the frames of a thread, the innermost first."""
+    frames, frame = [], sys._current_frames().get(thread)  # noqa: SLF001 - documented, despite its name
+    while frame is not None:
+        frames.append(frame)
+        frame = frame.f_back
+    return frames
+
+
+def _module(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__", ""))
+
+
+def _function(frame: FrameType) -> str:
+    return f"{_module(frame).removeprefix('peercron.')}.{frame.f_code.co_qualname}"

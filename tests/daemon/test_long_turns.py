@@ -1,0 +1,106 @@
+"""A node logs a long turn of its event loop with the cause, and `peercron doctor` explains it."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+import pytest
+import uvloop
+
+from peercron.clock import ManualClock
+from peercron.core.doctor.finding import Severity
+from peercron.daemon import long_turns
+from peercron.daemon.long_turns import LOG_EVERY_S, LONG_S, LongTurnLog, Times
+from peercron.doctor.logged_warnings import RECENT_MS, logged_findings
+from peercron.doctor.long_turns import long_turn_findings
+from peercron.http.route_table import ROUTES, route_names
+from peercron.telemetry.recent_warnings import LoggedProblem, extra_fields
+
+
+@pytest.fixture(autouse=True)
+def quick_ticks(monkeypatch):
+    monkeypatch.setattr(long_turns, "TICK_S", 0.001)
+    monkeypatch.setattr(long_turns, "OVERDUE_S", 0.002)
+
+
+async def next_tick(watch):
+    timer = watch._timer
+    while watch._timer is timer:  # noqa: ASYNC110
+        await asyncio.sleep(0.001)
+
+
+def block(watch, clock, seconds):
+    """Hold the event loop for `seconds` of the manual clock, and until the thread has seen that."""
+    clock.advance(seconds)
+    for _ in range(30_000):
+        if watch._seen:
+            return
+        time.sleep(0.001)  # noqa: TID251 - this is meant to block the event loop
+
+
+async def handler(watch, clock, seconds):
+    block(watch, clock, seconds)
+
+
+def logged(caplog):
+    return [extra_fields(record) for record in caplog.records if record.getMessage() == "long_turn"]
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
+@pytest.mark.parametrize(
+    ("names", "cause"), [({handler.__code__: "GET /v1/report"}, "GET /v1/report"), ({}, f"{__name__}.handler")]
+)
+def test_a_long_turn_is_logged_with_its_route_or_task(caplog, new_loop, names, cause):
+    async def main():
+        clock = ManualClock()
+        watch = LongTurnLog(names, clock)
+        watch.start()
+        await next_tick(watch)
+        await asyncio.create_task(handler(watch, clock, 100))
+        await next_tick(watch)
+        watch.stop()
+
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(main())
+    (line,) = logged(caplog)
+    assert (line["cause"], line["took_ms"], line["spent"], line["turns"]) == (cause, 100_000, "waiting", 1)
+    assert line["at"].startswith(f"{__name__}.block:")
+
+
+async def test_short_turns_are_not_logged_and_frequent_long_ones_share_a_line(caplog):
+    clock = ManualClock()
+    watch = LongTurnLog({}, clock)
+    watch.start()
+    await next_tick(watch)
+    for seconds in (0.2, 0.3, 0.4, 2, 0.5, *[0.8 * LONG_S] * int(LOG_EVERY_S / LONG_S)):
+        clock.advance(seconds)
+        await next_tick(watch)
+    watch.stop()
+    assert [(line["took_ms"], line["turns"]) for line in logged(caplog)] == [(300, 1), (2_000, 3)]
+
+
+@pytest.mark.parametrize(
+    ("cpu_s", "queued_s", "spent"), [(0.6, 0.3, "computing"), (0.2, 0.7, "waiting_for_cpu"), (0.1, 0.1, "waiting")]
+)
+def test_the_largest_part_of_a_turn_says_how_it_was_spent(cpu_s, queued_s, spent):
+    assert Times(1.0, cpu_s, queued_s).spent == spent
+
+
+def test_each_route_has_a_name():
+    names = {name for each in route_names().values() for name in each.split(" or ")}
+    assert len(names) == len(ROUTES)
+    assert {"GET /v1/report", "GET /v1/jobs/{name}", "GET /v1/queues/{namespace}/{name}/items/{id}"} <= names
+
+
+def test_the_doctor_reports_the_longest_recent_turn_of_each_kind():
+    def turn(took_ms, spent, at_ms=RECENT_MS):
+        fields = {"took_ms": took_ms, "spent": spent, "cause": "GET /v1/report", "at": "views.lines:7"}
+        return LoggedProblem("long_turn", fields, False, 1, at_ms)
+
+    turns = [turn(300, "computing"), turn(1_600, "computing"), turn(400, "waiting"), turn(9_000, "waiting", at_ms=0)]
+    computed, waited = long_turn_findings("node a", turns, RECENT_MS + 1)
+    assert (computed.severity, waited.severity) == (Severity.WARNING, Severity.NOTE)
+    assert computed.what == "the event loop stood still for 1600 ms: it computed in GET /v1/report, at views.lines:7"
+    assert "disk" in waited.advice
+    assert not list(logged_findings("node a", turns, RECENT_MS + 1))
