@@ -42,12 +42,17 @@ def large_state(jobs: int, ledger: int, now_ms: int, members: Sequence[str]) -> 
     """Return a state with `jobs` jobs and a total of `ledger` ledger entries. The latest runs are also kept in full."""
     state = ClusterState(now_ms=now_ms)
     configure(state, founders(tuple(members)))
-    for n in range(jobs):
-        _add_job(state, n, now_ms)
+    add_jobs(state, jobs, now_ms)
     for n, uid in enumerate(state.jobs):
         add_past_runs(state, state.jobs[uid], ledger * (n + 1) // jobs - ledger * n // jobs, now_ms, members)
     state.now_ms = now_ms
     return state
+
+
+def add_jobs(state: ClusterState, jobs: int, now_ms: int) -> None:
+    """Add jobs with the names job-000000, job-000001 and so on."""
+    for n in range(jobs):
+        _add_job(state, n, now_ms)
 
 
 def _add_job(state: ClusterState, n: int, now_ms: int) -> None:

@@ -91,7 +91,8 @@ class StateFeed:
     """A copy of `state.changes`, by namespace. It is brought up to date at each read."""
 
     def __init__(self) -> None:
-        self._state: ClusterState | None = None
+        #: The table that was copied. A reference to the whole state would keep it in memory after a snapshot.
+        self._source: dict[int, Change] | None = None
         self._namespaces: dict[str, _NamespaceLines] = {}
         #: The namespace of each copied change, by its number in `state.changes` (from `_first` to `_next` - 1).
         self._copied: dict[int, str] = {}
@@ -115,8 +116,8 @@ class StateFeed:
         return Batch(found, max(index, state.index) if is_complete else found[-1].change.revision)
 
     def _update(self, state: ClusterState) -> None:
-        if state is not self._state:  # this is the first call, or a snapshot has replaced the state
-            self._state = state
+        if state.changes is not self._source:  # this is the first call, or a snapshot has replaced the state
+            self._source = state.changes
             self._namespaces, self._copied = {}, {}
             self._first = self._next = 0
         first = state.change_count - len(state.changes)

@@ -189,7 +189,7 @@ class Restoration:
     """
 
     def __init__(self, machine: StateMachine) -> None:
-        self._machine, self._reader = machine, snapshot.SnapshotReader()
+        self._machine, self._reader = machine, snapshot.SnapshotReader(machine.state)
 
     def feed(self, chunk: bytes) -> None:
         try:

@@ -30,6 +30,8 @@ DIGEST_BYTES: Final = 16
 #: between.
 BLOCK_ROWS: Final = 200
 BLOCK_BYTES: Final = 64 << 10
+#: A table with at most this many rows is copied for a snapshot, because that is quicker than making a view.
+COPIED_ROWS_MAX: Final = 100
 _LENGTH: Final = struct.Struct(">I")
 #: Marks a ClusterState field that is not replicated data.
 TRANSIENT: Final = "transient"
@@ -87,10 +89,14 @@ class SnapshotReader:
 
     `feed` and `finish` raise the same errors as `read_snapshot`. If the bytes are not a snapshot, `feed` may also raise
     ValueError, TypeError and similar errors.
+
+    Args:
+        current: the state that the snapshot will replace. The new state shares all equal rows with it, so that these
+            are in memory only once. The reader never changes this state, and others may change it between two chunks.
     """
 
-    def __init__(self) -> None:
-        self._state = ClusterState()
+    def __init__(self, current: ClusterState | None = None) -> None:
+        self._state, self._current = ClusterState(), current
         self._annotations = dict(_fields())
         self._rest = b""
         self._begun = False
@@ -121,13 +127,14 @@ class SnapshotReader:
             raise SnapshotUnreadable(f"it ends within a block, {counted(left, 'byte')} after the last complete one")
         if self._awaited:
             raise SnapshotUnreadable(f"a part is missing: the field {min(self._awaited)!r}")
+        self._current = None
         return self._state
 
     def _take(self, name: str, *rest: Any) -> None:
         if name not in self._annotations:
             raise TooOld(f"the snapshot holds a table {name!r}, which this version does not know")
         try:
-            _fill(self._state, name, self._annotations[name], rest)
+            _fill(self._state, name, self._annotations[name], rest, self._current)
         except UnknownRow as unknown:
             what = f"the snapshot holds {unknown} in its table {name!r}"
             raise TooOld(f"{what}, which this version does not know") from None
@@ -176,7 +183,7 @@ def _copy(annotation: Any, value: Any) -> Any:
 
 
 def _view(table: dict[Any, Any]) -> dict[Any, Any] | View[Any, Any]:
-    return table.snapshot() if isinstance(table, Table) else table.copy()
+    return table.snapshot() if len(table) > COPIED_ROWS_MAX and isinstance(table, Table) else table.copy()
 
 
 def _tables(frozen: dict[str, Any]) -> Iterator[tuple[tuple[Any, ...], Iterator[bytes] | None]]:
@@ -225,21 +232,37 @@ def _group(head: tuple[Any, ...], rows: Iterator[bytes]) -> Iterator[bytes]:
         yield _block(head, taken)
 
 
-def _fill(state: ClusterState, name: str, annotation: Any, rest: tuple[Any, ...]) -> None:
+def _fill(state: ClusterState, name: str, annotation: Any, rest: tuple[Any, ...], current: ClusterState | None) -> None:
     if typing.get_origin(annotation) is not dict:
         setattr(state, name, from_plain(annotation, rest[0]))
         return
-    table = getattr(state, name)
+    table, known = getattr(state, name), getattr(current, name) if current is not None else {}
     of_rows = typing.get_args(annotation)[1]
     if typing.get_origin(of_rows) is dict:
-        table = table.setdefault(rest[0], Table())
+        table, known = table.setdefault(rest[0], Table()), known.get(rest[0])
         of_rows = typing.get_args(of_rows)[1]
     decode = decoder(of_rows)
-    if decode is None:
+    if known:
+        for key, plain in rest[-1]:
+            table[key] = _shared(plain if decode is None else decode(plain), known.get(key))
+    elif decode is None:
         table.update(rest[-1])  # plain rows need no decoding
     else:
         for key, plain in rest[-1]:
             table[key] = decode(plain)
+
+
+def _shared(row: Any, known: Any) -> Any:
+    """Return a row that equals `row`, and that consists of the objects of `known` as far as possible.
+
+    A job's ledger is a tuple of packed entries. After a few more runs, most of its entries are still the same.
+    """
+    if row == known:
+        return known
+    if type(row) is tuple and type(known) is tuple and known and type(known[0]) is bytes:
+        entries = {entry: entry for entry in known}
+        return tuple([entries.get(entry, entry) for entry in row])
+    return row
 
 
 def _pack(value: Any) -> bytes:

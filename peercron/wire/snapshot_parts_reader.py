@@ -70,17 +70,17 @@ class Staging:
     def __init__(self) -> None:
         self._begin(-1)
 
-    def _begin(self, begun: int) -> None:
+    def _begin(self, begun: int, current: ClusterState | None = None) -> None:
         #: `Stage.begun` of the restore whose parts are read. -1: there is no restore.
         self._begun = begun
-        self._reading = PartsReader(SnapshotReader())
+        self._reading = PartsReader(SnapshotReader(current))
         self._read = 0
 
     def read_on(self, state: ClusterState, most: int = PARTS_PER_ARRIVAL) -> None:
         """Read the next parts, up to `most` of them. Call this when `state.stage` has changed."""
         begun = state.stage.begun if state.stage is not None else -1
         if begun != self._begun:
-            self._begin(begun)
+            self._begin(begun, state if state.stage is not None else None)
         while most > 0 and (part := state.staged.get(self._read)) is not None:
             most -= 1
             self._read += 1
