@@ -6,8 +6,9 @@ import sqlite3
 from typing import Any, Final
 
 from peercron.api.history import Report
-from peercron.core.model.runs import RunState
+from peercron.core.model.runs import Run, RunState
 from peercron.core.views.activity_report import (
+    is_named,
     longest_running,
     node_lines,
     problem_lines,
@@ -18,6 +19,12 @@ from peercron.core.views.activity_report import (
 from peercron.core.views.json_rows import instant
 from peercron.history.failed_slots import open_troubles, usual_durations
 from peercron.history.queries import Window, count_jobs, count_outcomes, incidents
+from peercron.node.cooperative_iteration import (
+    filter_cooperatively,
+    in_parts,
+    iterate_cooperatively,
+    list_cooperatively,
+)
 from peercron.node.history_queries import missing
 from peercron.node.port import NodePort
 
@@ -29,7 +36,10 @@ INCIDENTS_MAX: Final = 1_000
 
 async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
     """Return the body of GET /v1/report. Raises Refused if this node has no history or cannot read it."""
-    history, keys = node.history, {run.job_key for run in longest_running(node.state)}
+    history, longest = node.history, list[Run]()
+    async for run_ids in iterate_cooperatively(in_parts(node.state.runs)):
+        longest = longest_running(node.state, [*(run.id for run in longest), *run_ids])
+    keys = {run.job_key for run in longest}
 
     def question(connection: sqlite3.Connection) -> dict[str, Any]:
         return {
@@ -44,21 +54,27 @@ async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
     found = await history.ask(question)
     state = node.state
     lines = [
-        *trouble_lines(state, found["troubles"][:TROUBLES_MAX]),
+        *await list_cooperatively(trouble_lines(state, found["troubles"][:TROUBLES_MAX])),
         *waiting_lines(state, now_ms),
-        *running_lines(state, found["usual"], now_ms),
+        *running_lines(state, [run.id for run in longest], found["usual"], now_ms),
     ]
-    lines += problem_lines(state, {(line.what, line.name) for line in lines if line.is_wrong})
+    named = {(line.what, line.name) for line in lines if line.is_wrong}
+    others = await filter_cooperatively(lambda problem: not is_named(state, problem, named), state.problems.values())
+    lines += problem_lines(state, others)
     lines += node_lines(state, found["incidents"])
-    running = sum(run.state is RunState.RUNNING and not run.parent for run in state.runs.values())
+    running = await filter_cooperatively(_is_running, state.runs.values())
     return {
         "cluster": node.settings.cluster,
         "since": instant(since_ms),
         "until": instant(now_ms),
-        "counts": found["counts"] | {"running": running},
+        "counts": found["counts"] | {"running": len(running)},
         "jobs": found["jobs"],
         "wrong": any(line.is_wrong for line in lines),
         "troubles": [line.view for line in lines],
         "more": len(found["troubles"]) > TROUBLES_MAX,
         "missing": found["missing"],
     }
+
+
+def _is_running(run: Run) -> bool:
+    return run.state is RunState.RUNNING and not run.parent

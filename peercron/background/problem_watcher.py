@@ -27,7 +27,7 @@ from peercron.doctor.certificates import certificate_findings
 from peercron.doctor.node import clock_findings, disk_findings
 from peercron.errors import ProposalError
 from peercron.net.tls.certificates import NodeCertificates
-from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively
 from peercron.node.port import NodePort
 
 log = logging.getLogger(__name__)
@@ -71,7 +71,7 @@ class ProblemWatcher:
                     found[problem_id(report.kind, report.subject)] = report
         reports = self._steady(found, leads=leads)
         if leads:
-            reports += _to_tell(node.state, now_ms)
+            reports += await _to_tell(node.state, now_ms)
         for start in range(0, len(reports), PROBLEM_REPORTS_MAX):
             await node.propose(ReportProblems(tuple(reports[start : start + PROBLEM_REPORTS_MAX])), REPORT_S)
 
@@ -134,13 +134,15 @@ def _of_cluster(node: NodePort, now_ms: int) -> Iterator[ProblemReport | None]:
             yield ProblemReport(ProblemKind.DEAD_LETTERS, queue.key, True, reason=reason)
 
 
-def _to_tell(state: ClusterState, now_ms: int) -> list[ProblemReport]:
+async def _to_tell(state: ClusterState, now_ms: int) -> list[ProblemReport]:
     """Return reports of open problems that need a notice now: a reminder, or the first notice to a channel.
 
     A first notice can still be due after a problem has opened, for example if a silence suppressed it until now.
     """
-    return [
-        ProblemReport(problem.kind, problem.subject, True)
-        for problem in state.problems.values()
-        if untold_channels(state, problem, now_ms) or is_reminder_due(state, problem, now_ms)
-    ]
+    due = await filter_cooperatively(
+        lambda problem: untold_channels(state, problem, now_ms) or is_reminder_due(state, problem, now_ms),
+        state.problems.values(),
+    )
+    # A problem may have ended in between. Its report would open it again.
+    still_open = (problem for problem in due if problem_id(problem.kind, problem.subject) in state.problems)
+    return [ProblemReport(problem.kind, problem.subject, True) for problem in still_open]

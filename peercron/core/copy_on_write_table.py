@@ -17,7 +17,8 @@ class Table(dict[K, V]):
     """A dict that can take snapshots of itself. Later changes of the dict do not change a snapshot.
 
     Copying a large dict takes long, because Python updates the reference count of each row. A snapshot copies only the
-    keys. Before a row changes, the table saves the old row in the snapshots that are still in use.
+    keys, and only when it is first read or the table first changes. Before a row changes, the table saves the old
+    row in the snapshots that are still in use.
 
     >>> table = Table(a=1, b=2)
     >>> then = table.snapshot()
@@ -107,19 +108,23 @@ class View(Generic[K, V]):
 
     def __init__(self, table: Table[K, V]) -> None:
         self._table = table
-        self._keys = list(table)
+        #: None: the keys are not copied yet, because the table has not changed.
+        self._keys: list[K] | None = None
         #: The old versions of the rows that have changed since the snapshot was taken, by key.
         self._saved: dict[K, Any] = {}
 
     def save(self, key: K, row: Any) -> None:
+        self.keys()
         if key not in self._saved:
             self._saved[key] = row
 
     def keys(self) -> list[K]:
+        if self._keys is None:
+            self._keys = list(self._table)
         return self._keys
 
     def __len__(self) -> int:
-        return len(self._keys)
+        return len(self.keys())
 
     def __getitem__(self, key: K) -> V:
         row = self._saved[key] if key in self._saved else self._table.get(key, _ABSENT)
@@ -128,4 +133,4 @@ class View(Generic[K, V]):
         return cast("V", row)
 
     def items(self) -> Iterator[tuple[K, V]]:
-        return ((key, self[key]) for key in self._keys)
+        return ((key, self[key]) for key in self.keys())

@@ -46,8 +46,8 @@ DELETED_JOBS_KEPT = 256
 #: Maximum number of jobs in one ApplyJobs command. Checking and storing that many jobs blocks the event loop for some
 #: tens of milliseconds.
 JOBS_PER_APPLY_MAX = 5_000
-#: Maximum number of jobs in a job file that is uploaded in parts. Each part is checked when it arrives, so applying
-#: the whole file blocks the event loop at most as long as one ApplyJobs command does.
+#: Maximum number of jobs in a job file that is uploaded in parts. Each part is checked when it arrives, but all jobs
+#: are stored in one step. If all of them are new, that blocks the event loop for several hundred milliseconds.
 JOBS_PER_FILE_MAX = 20_000
 #: Maximum number of job files that are being uploaded in parts at the same time.
 STAGED_FILES_MAX = 4

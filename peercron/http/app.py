@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from io import BytesIO
 
 from aiohttp import web
 
@@ -48,6 +49,8 @@ from peercron.node.shared_state_feed import StateFeed
 BODY_BYTES_MAX = 1024 * 1024
 #: A JSON response to a GET request is compressed from this size on, if the client accepts compression.
 COMPRESSED_BYTES_MIN = 4 * 1024
+#: A response to a GET request is written to its connection in chunks from this size on.
+CHUNKED_BYTES_MIN = 4 * 1024 * 1024
 #: Maximum length of a request line. It is generous, so that a URL with an overlong name (of a job, for example) usually
 #: still reaches its handler, which can then give a precise error message.
 LINE_BYTES_MAX = 32 * 1024
@@ -117,6 +120,7 @@ def _checked(route: Route) -> Handler:
         response = await route.handler(request)
         if route.endpoint.method == "GET" and isinstance(response, web.Response):
             _compress(request, response)
+            _send_in_chunks(response)
         return response
 
     return handle
@@ -127,6 +131,12 @@ def _compress(request: web.Request, response: web.Response) -> None:
     is_long = isinstance(response.body, bytes) and len(response.body) >= COMPRESSED_BYTES_MIN
     if is_long and response.content_type == "application/json":
         response.enable_compression()
+
+
+def _send_in_chunks(response: web.Response) -> None:
+    """Send a very long body in chunks. Otherwise it is copied into the buffer of the connection all at once."""
+    if isinstance(response.body, bytes) and len(response.body) >= CHUNKED_BYTES_MIN:
+        response.body = BytesIO(response.body)
 
 
 class Server:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from inspect import isawaitable
 from typing import Any, TypeVar, cast
 
@@ -16,7 +16,7 @@ from peercron.http.auth import authorize_again
 from peercron.http.disconnects import is_disconnected
 from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.request_parameters import fresh_state, query_duration_ms, query_integer
-from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.port import NodePort
 
 Row = TypeVar("Row")
@@ -27,6 +27,8 @@ WAIT_MS_MAX = 600_000
 COALESCE_S = 0.05
 #: How many resources `LastChanges` remembers.
 RESOURCES_MAX = 4_096
+#: A longer body is compressed in a thread. zlib releases the GIL, so the event loop can go on.
+THREAD_BYTES = 64 * 1024
 
 #: Builds the JSON of a response from the current state. May be a coroutine function, for responses that take long to
 #: build.
@@ -64,11 +66,13 @@ LAST_CHANGES: web.AppKey[LastChanges] = web.AppKey("last_changes", LastChanges)
 
 
 def json_response(body: Any, *, status: int = 200, headers: dict[str, str] | None = None) -> web.Response:
-    return _encoded_response(msgspec.json.encode(body), status=status, headers=headers)
+    return encoded_response(msgspec.json.encode(body), status=status, headers=headers)
 
 
-def _encoded_response(body: bytes, *, status: int = 200, headers: dict[str, str] | None = None) -> web.Response:
-    return web.Response(body=body, status=status, content_type="application/json", headers=headers)
+def encoded_response(body: bytes, *, status: int = 200, headers: dict[str, str] | None = None) -> web.Response:
+    return web.Response(
+        body=body, status=status, content_type="application/json", headers=headers, zlib_executor_size=THREAD_BYTES
+    )
 
 
 def revision_etag(revision: int) -> dict[str, str]:
@@ -98,14 +102,14 @@ def cacheable_response(request: web.Request, body: bytes, etag: str, content_typ
     return web.Response(body=body, content_type=content_type, charset=charset, headers=headers)
 
 
-def encoded(rows: Iterable[Any]) -> Iterator[msgspec.Raw]:
-    """Encode each row on its own, so that encoding the whole response does not block the event loop for long."""
-    return (msgspec.Raw(msgspec.json.encode(row)) for row in rows)
-
-
 async def encoded_list(rows: Iterable[Row]) -> list[Row]:
-    """Return `encoded` rows for a response, and let other tasks run in between. The rows cannot be read any more."""
-    return cast("list[Row]", await list_cooperatively(encoded(rows)))
+    """Encode rows for a response, and let other tasks run in between. The result can only be put into a response."""
+    array = bytearray(b"[")
+    async for row in iterate_cooperatively(rows):
+        array += msgspec.json.encode(row)
+        array += b","
+    array[max(1, len(array) - 1) :] = b"]"  # replaces the last comma
+    return cast("list[Row]", msgspec.Raw(memoryview(array)))
 
 
 async def blocking_response(
@@ -135,7 +139,7 @@ async def blocking_response(
         authorize_again(request)
         seen, body = node.state.index, await _body(view)
         changed_at = changes.changed_at(resource, body, seen)
-    return _encoded_response(body, headers=headers() | {"Peercron-Index": str(seen)})
+    return encoded_response(body, headers=headers() | {"Peercron-Index": str(seen)})
 
 
 async def _body(view: View) -> bytes:

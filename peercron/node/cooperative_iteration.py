@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from itertools import chain
 from typing import TypeVar
 
 T = TypeVar("T")
 #: A computation lets other tasks run after it has kept the event loop busy for this time.
 TIME_SLICE_S = 0.005
+#: Number of items in one step of a computation that takes some microseconds for each item.
+PART_ITEMS = 500
 
 
 async def iterate_cooperatively(items: Iterable[T]) -> AsyncIterator[T]:
@@ -29,3 +32,19 @@ async def iterate_cooperatively(items: Iterable[T]) -> AsyncIterator[T]:
 async def list_cooperatively(items: Iterable[T]) -> list[T]:
     """Return the items as a list. As with `iterate_cooperatively`, other tasks run in between."""
     return [item async for item in iterate_cooperatively(items)]
+
+
+async def filter_cooperatively(is_wanted: Callable[[T], object], items: Iterable[T]) -> list[T]:
+    """Return the wanted ones of the items as they are now. Other tasks run in between, and may change their table."""
+    chosen = await list_cooperatively([item for item in part if is_wanted(item)] for part in in_parts(items))
+    return list(chain.from_iterable(chosen))
+
+
+def in_parts(items: Iterable[T], size: int = PART_ITEMS) -> Iterator[list[T]]:
+    """Copy the items now, and return an iterator over parts of the copy.
+
+    >>> list(in_parts("abc", 2))
+    [['a', 'b'], ['c']]
+    """
+    copy = list(items)
+    return (copy[start : start + size] for start in range(0, len(copy), size))

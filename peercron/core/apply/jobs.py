@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 
 from peercron.core.apply import ledger, placement_history
@@ -309,26 +310,32 @@ def _set_paused(state: ClusterState, job: Job, paused: bool) -> None:
     state.record_event("job", "paused" if paused else "resumed", job.key)
 
 
-def _requested_changes(state: ClusterState, command: ApplyJobs) -> tuple[dict[str, Definition], list[Job]]:
+def _requested_changes(
+    state: ClusterState, command: ApplyJobs, owned: Iterable[Job] | None = None
+) -> tuple[dict[str, Definition], list[Job]]:
     """Return the requested definitions by key, and the jobs to delete."""
     wanted = {definition.key: definition for definition in command.definitions}
+    candidates = state.jobs.values() if owned is None else owned
     pruned = [
         job
-        for job in (state.jobs.values() if command.prune_owner is not None else ())
+        for job in (candidates if command.prune_owner is not None else ())
         if job.definition.owner == command.prune_owner and job.key not in wanted
     ]
     return wanted, pruned
 
 
-def refusal_of_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False) -> Refused | None:
+def refusal_of_file(
+    state: ClusterState, command: ApplyJobs, *, checked: bool = False, owned: Iterable[Job] | None = None
+) -> Refused | None:
     """Return why a file of jobs is refused as a whole, or None.
 
     This function changes nothing, so `peercron job plan` uses it too.
 
     `checked`: True if each definition is validated elsewhere, as in an upload in parts. This function then skips that
     validation, and allows JOBS_PER_FILE_MAX definitions instead of JOBS_PER_APPLY_MAX.
+    `owned`: the jobs of `command.prune_owner`, if the caller has found them already. None: search all jobs.
     """
-    wanted, leaving = _requested_changes(state, command)
+    wanted, leaving = _requested_changes(state, command, owned)
     pruned = dict.fromkeys([job.key for job in leaving])  # an ordered set
     if command.only_if_empty and state.jobs:
         return refuse(state.index, Refusal.CONFLICT, "not_empty")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
@@ -32,12 +32,12 @@ _CHECKS_OF_HOSTS: Final = {
 }
 
 
-def of_problems(state: ClusterState, here: str, now_ms: int) -> Iterator[Finding]:
+def of_problems(state: ClusterState, problems: Iterable[Problem], here: str, now_ms: int) -> Iterator[Finding]:
     """Yield findings on open problems of jobs and of other nodes' hosts.
 
     `here` is the name of this node. Problems of its own host are left out, because they are checked elsewhere.
     """
-    for problem in tuple(state.problems.values()):
+    for problem in problems:
         job = state.jobs.get(state.job_uids.get(problem.subject, ""))
         if problem.kind in _CHECKS_OF_HOSTS and problem.subject != here:
             name = problem.subject

@@ -22,11 +22,15 @@ HELD_LONG_MS: Final = 24 * 3_600_000
 WAITERS_MANY: Final = 100
 
 
-def of_queues(state: ClusterState, now_ms: int) -> Iterator[Finding]:
-    """Yield findings on items that have waited long, and on dead letters of any age."""
+def of_queues(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
+    """Yield findings on items that have waited long, and on dead letters of any age.
+
+    Also yields None once per queue, so that the caller can let other work run during a long search.
+    """
     queues = tuple(state.queues.values())
     dead_letter_queues = {f"{queue.namespace}/{queue.dead_letter_name}": None for queue in queues}
     for queue in queues:
+        yield None
         if queue.key not in dead_letter_queues:
             yield from _old(state, queue, now_ms)
         yield from _dead(state, queue)

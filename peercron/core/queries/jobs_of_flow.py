@@ -12,7 +12,7 @@ def first_job(state: ClusterState, key: str) -> str:
     The result is `key` itself if that job has no upstream jobs, or if its upstream jobs belong to different flows.
     """
     known = _graph(state).first_jobs
-    path = [key]
+    path = [] if key in known else [key]
     while path:
         job = path[-1]
         after = _after(state, job)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import astuple
+from dataclasses import astuple, fields
 from json import dumps, loads
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
@@ -13,6 +14,9 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.runs import attempts_of, find_run
+
+#: Returns the same as `astuple`, which is slow because it copies each value.
+_step_values = attrgetter(*(field.name for field in fields(Step)))
 
 
 class KnownFlow(NamedTuple):
@@ -24,15 +28,15 @@ class KnownFlow(NamedTuple):
 
 def pack_flow(flow: Flow, steps: dict[str, Step]) -> bytes:
     """Pack an ended flow. The id comes first, so that `find_flow` need not unpack other flows."""
-    rows = [[key, *astuple(step)] for key, step in steps.items()]
+    rows = [[key, *_step_values(step)] for key, step in steps.items()]
     return dumps([*astuple(flow), rows], ensure_ascii=False, separators=(",", ":")).encode("utf-8", "surrogatepass")
 
 
 def unpack_flow(packed: bytes) -> KnownFlow:
     """Return the flow that `pack_flow` packed."""
-    *fields, rows = loads(packed)
-    fields[5] = tuple([tuple(pair) for pair in fields[5]])
-    return KnownFlow(Flow(*fields), {key: _unpack_step(*step) for key, *step in rows})
+    *values, rows = loads(packed)
+    values[5] = tuple([tuple(pair) for pair in values[5]])
+    return KnownFlow(Flow(*values), {key: _unpack_step(*step) for key, *step in rows})
 
 
 def _unpack_step(run_id: str, after: list[str], state: str, *rest: Any) -> Step:
@@ -43,9 +47,19 @@ def find_flow(state: ClusterState, flow_id: str) -> KnownFlow | None:
     """Return a flow that is live or still kept, or None if the flow is unknown or was dropped."""
     if flow_id in state.flows:
         return KnownFlow(state.flows[flow_id], state.flow_steps.get(flow_id, {}))
+    packed = _packed_flow(state, flow_id)
+    return unpack_flow(packed) if packed is not None else None
+
+
+def has_flow(state: ClusterState, flow_id: str) -> bool:
+    """Return whether `find_flow` would find the flow. Does not unpack the flow, which may have thousands of steps."""
+    return flow_id in state.flows or _packed_flow(state, flow_id) is not None
+
+
+def _packed_flow(state: ClusterState, flow_id: str) -> bytes | None:
     start = dumps([flow_id], ensure_ascii=False)[:-1].encode("utf-8", "surrogatepass") + b","
     packed = reversed(state.ended_flows.get(flow_id.partition("/")[0], ()))
-    return next((unpack_flow(each) for each in packed if each.startswith(start)), None)
+    return next((each for each in packed if each.startswith(start)), None)
 
 
 def flows_of(state: ClusterState, job_uid: str) -> Iterator[KnownFlow]:
@@ -103,10 +117,12 @@ def flow_of_slot(state: ClusterState, job: Job, run_id: str) -> str:
     several times in one flow, only the id of the newest run leads to that flow.
     """
     first = state.job_uids.get(first_job(state, job.key), "")
-    flows = (known.flow.id for known in flows_of(state, first) if _has(known, job.key, run_id))
-    return next(flows, "")
-
-
-def _has(known: KnownFlow, job_key: str, run_id: str) -> bool:
-    step = known.steps.get(job_key)
-    return step is not None and step.run_id == run_id
+    for flow_id in reversed(state.live_flows.get(first, ())):
+        step = state.flow_steps.get(flow_id, {}).get(job.key)
+        if step is not None and step.run_id == run_id:
+            return flow_id
+    # Search the packed flows, because unpacking takes long. Only a step begins with `["job key","run id",[`.
+    start = dumps([job.key, run_id, []], ensure_ascii=False, separators=(",", ":"))[:-2].encode(
+        "utf-8", "surrogatepass"
+    )
+    return next((_place(each).flow_id for each in reversed(state.ended_flows.get(first, ())) if start in each), "")

@@ -42,6 +42,13 @@ def _newer_fields(row: Run | Attempt) -> str:
 
 
 def _json(value: Any) -> str:
+    # `dumps` builds an encoder at each call. That would be most of the time of a command that ends many runs.
+    if type(value) is str:
+        return quoted(value)
+    if type(value) in (int, bool):
+        return str(value).lower()
+    if value is None or value == ():
+        return "null" if value is None else "[]"
     return dumps(value, ensure_ascii=False, separators=(",", ":"), default=_fields_of)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from heapq import nsmallest
 from itertools import islice
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -18,7 +19,7 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import TIMED
 from peercron.core.names import short_name
 from peercron.core.placement.eligibility import definition_for_placement, eligible
-from peercron.core.queries.packed_flows import find_flow, start_of_run
+from peercron.core.queries.packed_flows import has_flow, start_of_run
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import words
 from peercron.core.views.capacity_shortages import due_ms
@@ -133,7 +134,7 @@ def _repair(state: ClusterState, trouble: Trouble) -> str:
     if is_leaderless(definition) or any(_lacks_node(state, run) for run in live_runs(state, row.job_uid)[:1]):
         # Another run would not help: the cluster would refuse it, or no node could take it.
         return f"peercron job explain {short_name(row.job_key)}"
-    if find_flow(state, row.flow) is not None and not trouble.is_missed:
+    if has_flow(state, row.flow) and not trouble.is_missed:
         return f"peercron flow retry {row.flow}"
     allows_backfill = isinstance(definition.trigger, TIMED) and definition.overlap is not Overlap.REPLACE
     if 1 < trouble.slots <= QUEUED_SLOTS_MAX and allows_backfill and not row.manual:
@@ -165,9 +166,11 @@ def _lacks_node(state: ClusterState, run: Run) -> bool:
     return job is not None and is_waiting and not eligible(state, definition_for_placement(job, run))
 
 
-def running_lines(state: ClusterState, usual: Mapping[str, Usual], now_ms: int) -> Iterator[ReportLine]:
+def running_lines(
+    state: ClusterState, run_ids: Iterable[str], usual: Mapping[str, Usual], now_ms: int
+) -> Iterator[ReportLine]:
     """Yield a line for each run of `longest_running` that has been running for a minute or more."""
-    for run in longest_running(state):
+    for run in longest_running(state, run_ids):
         since_ms = _started_ms(state, run)
         took_ms, known = max(0, now_ms - since_ms), usual.get(run.job_key)
         if took_ms < LONG_MS_MIN:
@@ -178,9 +181,10 @@ def running_lines(state: ClusterState, usual: Mapping[str, Usual], now_ms: int) 
         yield ReportLine("running", run.job_key, since_ms, why, command, is_wrong=is_long, run_id=run.id)
 
 
-def longest_running(state: ClusterState) -> list[Run]:
-    """Return the live runs that have been running for the longest time, at most RUNNING_NAMED."""
-    started = [run for run in state.runs.values() if not run.parent and (run.attempts or run.shards)]
+def longest_running(state: ClusterState, run_ids: Iterable[str]) -> list[Run]:
+    """Return those of these runs that are live and have been running for the longest time, at most RUNNING_NAMED."""
+    live = [state.runs[run_id] for run_id in run_ids if run_id in state.runs]
+    started = [run for run in live if not run.parent and (run.attempts or run.shards)]
     return sorted(started, key=lambda run: _started_ms(state, run))[:RUNNING_NAMED]
 
 
@@ -189,14 +193,12 @@ def _started_ms(state: ClusterState, run: Run) -> int:
     return run.created_ms if started_ms is None else started_ms
 
 
-def problem_lines(state: ClusterState, named: Collection[tuple[str, str]]) -> Iterator[ReportLine]:
+def problem_lines(state: ClusterState, problems: Iterable[Problem]) -> Iterator[ReportLine]:
     """Yield a line for each open problem that is not in the report yet, oldest first, up to PROBLEMS_NAMED lines.
 
-    Such a problem can be a full disk, or a job that failed before the period that the report covers.
-    `named` has a pair (kind, subject) for each problem that is already in the report.
+    Such a problem can be a full disk, or a job that failed before the period that the report covers; see `is_named`.
     """
-    rows = [problem for problem in state.problems.values() if not _is_named(state, problem, named)]
-    for problem in sorted(rows, key=lambda problem: problem.since_ms)[:PROBLEMS_NAMED]:
+    for problem in nsmallest(PROBLEMS_NAMED, problems, key=lambda problem: problem.since_ms):
         yield ReportLine(
             what=problem.kind.value,
             name=problem.subject,
@@ -208,9 +210,10 @@ def problem_lines(state: ClusterState, named: Collection[tuple[str, str]]) -> It
         )
 
 
-def _is_named(state: ClusterState, problem: Problem, named: Collection[tuple[str, str]]) -> bool:
+def is_named(state: ClusterState, problem: Problem, named: Collection[tuple[str, str]]) -> bool:
     """Return whether another line of the report covers a problem.
 
+    `named` has a pair (kind, subject) for each problem that is already in the report.
     A line about a failed step also covers the step's flow. The lines of `node_lines` cover lost nodes.
     """
     if problem.kind is ProblemKind.FLOW and (step := find_run(state, problem.run_id)) is not None:
@@ -224,7 +227,7 @@ def _command(state: ClusterState, problem: Problem) -> str:
     if problem.kind not in OF_JOBS:
         return "peercron doctor"
     run = find_run(state, problem.run_id) if problem.kind in (ProblemKind.FAILED, ProblemKind.FLOW) else None
-    if run is not None and find_flow(state, run.flow) is not None:
+    if run is not None and has_flow(state, run.flow):
         return f"peercron flow retry {run.flow}"
     return f"peercron run retry {run.id}" if run is not None else f"peercron job explain {short_name(problem.subject)}"
 

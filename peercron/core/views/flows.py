@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from graphlib import TopologicalSorter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flow_states import FlowState, StepState
@@ -25,13 +26,29 @@ from peercron.core.views.json_rows import instant
 if TYPE_CHECKING:
     from peercron.api.flows import FlowView, StepView
 
+Row = TypeVar("Row")
+
 
 def flow_view(state: ClusterState, known: KnownFlow) -> FlowView:
     """Return the JSON of a flow."""
-    flow, steps = known.flow, [_step_view(state, known, key) for key in steps_in_order(state, known)]
+    return next(view for view in flow_view_in_parts(state, known) if view is not None)
+
+
+def flow_view_in_parts(state: ClusterState, known: KnownFlow) -> Iterator[FlowView | None]:
+    """Yield None after each step, so that the caller can let other work run, and at last the JSON of the flow.
+
+    The state may change after the first None. The JSON shows the flow as it was until then.
+    """
+    flow, known = known.flow, KnownFlow(known.flow, dict(known.steps))
+    job, started_ms, retry = state.jobs.get(flow.job_uid), start_of_flow(state, flow), retried_now(state, known)
+    order = steps_in_order(state, known)
+    after = {key: list(awaited(state, flow.job_key, key)) if key in state.job_uids else [] for key in order}
+    then, steps = _with_runs_of_now(state, known), []
+    for key in order:
+        steps.append(_step_view(then, known, key, after[key]))
+        yield None
     found, reason = _standing(known, steps)
-    job, started_ms = state.jobs.get(flow.job_uid), start_of_flow(state, flow)
-    return {
+    yield {
         "id": flow.id,
         "job": flow.job_key,
         "slot": flow.slot_ms,
@@ -46,8 +63,27 @@ def flow_view(state: ClusterState, known: KnownFlow) -> FlowView:
         "duration_ms": _duration_ms(started_ms, flow.ended_ms),
         "within_ms": (job.definition.flow.within_ms if job is not None else 0) or None,
         "steps": steps,
-        "retry": retried_now(state, known),
+        "retry": retry,
     }
+
+
+def _with_runs_of_now(state: ClusterState, known: KnownFlow) -> ClusterState:
+    """Return a state in which the runs of the flow's steps stay as they are now. It has no other runs."""
+    uids = [step.run_id.partition("/")[0] for step in known.steps.values()]
+    live = [state.runs[step.run_id] for step in known.steps.values() if step.run_id in state.runs]
+    run_ids = [each for run in live for each in (run.id, *(f"{run.id}#{n}" for n in range(run.shards)))]
+    return replace(
+        state,
+        runs=_rows(state.runs, run_ids),
+        ended_runs=_rows(state.ended_runs, uids),
+        ledger=_rows(state.ledger, uids),
+        jobs=_rows(state.jobs, uids),
+        deleted_jobs=_rows(state.deleted_jobs, uids),
+    )
+
+
+def _rows(table: dict[str, Row], keys: Iterable[str]) -> dict[str, Row]:
+    return {key: table[key] for key in keys if key in table}
 
 
 def _duration_ms(started_ms: int | None, ended_ms: int | None) -> int | None:
@@ -72,16 +108,15 @@ def steps_in_order(state: ClusterState, known: KnownFlow) -> list[str]:
     """
     first = known.flow.job_key
     expected = [first, *steps_behind(state, first)] if first in state.job_uids else []
-    shown = [key for key in expected if key in known.steps or not known.flow.ended_ms]
+    shown = dict.fromkeys(key for key in expected if key in known.steps or not known.flow.ended_ms)
     order = TopologicalSorter({key: [up for up in awaited(state, first, key) if up in shown] for key in shown})
     return list(dict.fromkeys([*order.static_order(), *known.steps]))
 
 
-def _step_view(state: ClusterState, known: KnownFlow, key: str) -> StepView:
+def _step_view(state: ClusterState, known: KnownFlow, key: str, after: list[str]) -> StepView:
     step = known.steps.get(key)
-    after = list(awaited(state, known.flow.job_key, key)) if key in state.job_uids else []
     if step is None:
-        waits = "waits for " + ", ".join(_still_awaited(state, known, key))
+        waits = "waits for " + ", ".join(_still_awaited(known, after))
         return _view(key, StepState.WAITING, after, waits)
     run = find_run(state, step.run_id)
     reason = run.reason if run is not None and not step.ended_ms else step.reason
@@ -92,8 +127,8 @@ def _step_view(state: ClusterState, known: KnownFlow, key: str) -> StepView:
     return view
 
 
-def _still_awaited(state: ClusterState, known: KnownFlow, key: str) -> Iterator[str]:
-    for upstream in awaited(state, known.flow.job_key, key):
+def _still_awaited(known: KnownFlow, after: Iterable[str]) -> Iterator[str]:
+    for upstream in after:
         if upstream not in known.steps or not known.steps[upstream].ended_ms:
             yield short_name(upstream)
 

@@ -153,11 +153,6 @@ def find_run_view(state: ClusterState, run_id: str) -> RunView | None:
     return _run_view_of_entry(state, entry, job.key if job is not None else state.deleted_jobs[uid], flow)
 
 
-def chosen_jobs(state: ClusterState, namespace: str | None, owner: str | None, tag: str | None) -> list[Job]:
-    """Return the jobs with this namespace, owner and tag, in order of creation. An argument of None matches any job."""
-    return [job for job in state.jobs.values() if is_chosen(job, namespace, owner, tag)]
-
-
 def is_chosen(job: Job, namespace: str | None, owner: str | None, tag: str | None) -> bool:
     """Return whether a job has this namespace, owner and tag. An argument of None matches any job."""
     return (

@@ -15,7 +15,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.shared_state import Key, KeyOrder
 
 #: Number of names that are sorted in one step, which takes some milliseconds.
-SORTED_AT_ONCE = 20_000
+SORTED_AT_ONCE = 5_000
 
 
 def sort_keys(state: ClusterState, namespace: str) -> Iterator[None]:

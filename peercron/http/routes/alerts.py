@@ -25,6 +25,7 @@ from peercron.http.commit import commit
 from peercron.http.endpoints import serves
 from peercron.http.interfaces import BACKGROUND, CLOCK, node_of
 from peercron.http.request_parameters import fresh_state
+from peercron.http.response import encoded_list
 
 #: Kinds of channels whose address is a secret. The address must stay in a file on the nodes.
 SECRET_KINDS: Final = frozenset({ChannelKind.SLACK, ChannelKind.TEAMS, ChannelKind.DISCORD})
@@ -53,7 +54,7 @@ async def list_alerts(request: web.Request, _: NoQuery) -> api.AlertList:
         if silence.until_ms > now_ms
     ]
     return {
-        "alerts": [_problem_view(row, untold) for row in rows],
+        "alerts": await encoded_list(_problem_view(row, untold) for row in rows),
         "cluster": list(state.cluster_alerts),
         "silences": silences,
         "outage_told": bool(request.app[BACKGROUND].outage_alerts.told),

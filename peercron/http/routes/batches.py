@@ -11,6 +11,10 @@ from peercron.api import batches as api
 from peercron.http.commit import IDEMPOTENCY_KEY_MAX
 from peercron.http.endpoints import serves
 from peercron.http.subrequests import InnerRequest
+from peercron.node.cooperative_iteration import in_parts, list_cooperatively
+
+#: Number of operations that start in one turn of the event loop. Their commands share one entry of the log.
+STARTED_AT_ONCE = 200
 
 
 @serves(api.RUN)
@@ -21,9 +25,15 @@ async def run_batch(request: web.Request, body: api.BatchBody) -> api.BatchDone:
     have an Idempotency-Key. All responses are sent together, when the last operation is finished.
     """
     key = request.headers.get("Idempotency-Key")
-    inner = [_inner(request, operation, key and _own_key(key, n)) for n, operation in enumerate(body.operations)]
-    responses = await asyncio.gather(*[each.respond() for each in inner])
-    return {"responses": [_batched(response) for response in responses]}
+    inner = await list_cooperatively(
+        _inner(request, operation, key and _own_key(key, n)) for n, operation in enumerate(body.operations)
+    )
+    async with asyncio.TaskGroup() as group:
+        tasks: list[asyncio.Task[web.Response]] = []
+        for part in in_parts(inner, STARTED_AT_ONCE):
+            tasks += [group.create_task(each.respond()) for each in part]
+            await asyncio.sleep(0)
+    return {"responses": await list_cooperatively(_batched(task.result()) for task in tasks)}
 
 
 def _own_key(key: str, number: int) -> str:

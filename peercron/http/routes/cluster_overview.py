@@ -74,9 +74,9 @@ async def _soonest_slots(state: ClusterState) -> list[tuple[int, str]]:
     if state.paused:
         return []
     soonest: list[tuple[int, str]] = []  # a heap of (negative instant, key), so that the latest slot is on top
-    async for uid, cursor in iterate_cooperatively(list(state.cursors.items())):
-        at_ms, job = cursor.next_ms, state.jobs.get(uid)
-        if at_ms is None or at_ms < 0 or job is None or job.paused:
+    async for uid in iterate_cooperatively(list(state.cursors)):
+        job = state.jobs.get(uid)
+        if job is None or job.paused or (at_ms := state.cursors[uid].next_ms) is None or at_ms < 0:
             continue
         if len(soonest) < api.ROWS_MAX:
             heapq.heappush(soonest, (-at_ms, job.key))

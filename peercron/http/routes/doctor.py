@@ -20,7 +20,7 @@ from peercron.doctor.certificates import certificate_findings
 from peercron.doctor.node import node_findings
 from peercron.http.endpoints import serves
 from peercron.http.interfaces import BACKGROUND, CERTIFICATES, CLOCK, node_of
-from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively
 from peercron.node.port import NodePort
 
 #: Maximum number of listed findings of one check. If there are more, one additional finding says how many more.
@@ -56,21 +56,25 @@ async def doctor(request: web.Request, query: api.DoctorQuery) -> api.Diagnosis:
 
 
 def _all_findings(node: NodePort, now_ms: int, *, whole_cluster: bool) -> Iterator[Finding | None]:
-    """Yield the findings. Also yield None after each job and each lock, so that the caller can let other tasks run."""
-    yield from node_findings(node, now_ms)
+    """Yield the findings. Also yield None after each job and each lock, so that the caller can let other tasks run.
+
+    The state may change at each yield. So checks that need an unchanged state are completed first, as lists.
+    """
+    yield from list(node_findings(node, now_ms))
     if not whole_cluster:
         return
     state, status = node.state, node.status()
-    yield from of_cluster(status, state)
-    yield from of_members(status, state, now_ms)
-    for job in tuple(state.jobs.values()):
-        yield from of_job(state, job, now_ms)
-        yield from of_flows(state, job, now_ms)
+    yield from [*of_cluster(status, state), *of_members(status, state, now_ms)]
+    for uid in tuple(state.jobs):
+        if (job := state.jobs.get(uid)) is not None:
+            yield from [*of_job(state, job, now_ms), *of_flows(state, job, now_ms)]
         yield None
     yield from of_waiting(state, now_ms)
     yield from of_full_nodes(state, now_ms)
     yield from of_queues(state, now_ms)
-    yield from of_problems(state, node.name, now_ms)
+    for problems in in_parts(state.problems.values()):
+        yield from list(of_problems(state, problems, node.name, now_ms))
+        yield None
     yield from of_channels(state, now_ms)
     yield from of_missing_channels(state)
     for key in tuple(state.locks):

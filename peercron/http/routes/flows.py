@@ -22,7 +22,7 @@ from peercron.core.commands.runs import CancelFlow, RetryFlow
 from peercron.core.model.flow_states import FlowState
 from peercron.core.queries.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows
 from peercron.core.reasons import coded, words
-from peercron.core.views.flows import flow_view
+from peercron.core.views.flows import flow_view_in_parts, steps_in_order
 from peercron.errors import Refused
 from peercron.http.commit import commit
 from peercron.http.endpoints import Reply, serves
@@ -32,7 +32,8 @@ from peercron.http.request_parameters import (
     fresh_state,
     with_namespace,
 )
-from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.http.response import encoded_list
+from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
 
 _PLACE = re.compile(r"([0-9]{1,15})~(.{1,99})")
 
@@ -46,12 +47,12 @@ async def list_flows(request: web.Request, query: api.FlowsQuery) -> api.FlowLis
     """
     state, limit, after = node_of(request).state, query.limit, _read_place(query.after)
     states, job = _read_states(query.state), "" if query.job is None else with_namespace(query.job)
-    uids = _uids_of(state, job) if job else list(state.jobs)
+    uids = _uids_of(state, job) if job else list(state.live_flows.keys() | state.ended_flows.keys())
     places = merge(*await list_cooperatively(places_of_flows(state, uid) for uid in uids), reverse=True)
     later = (place for place in places if after is None or place < after)
     chosen = _choose(state, later, job, instant_ms(query.since), states, limit + 1)
     flows = [row for row in await list_cooperatively(chosen) if row is not None]
-    page: api.FlowList = {"flows": [row for _, row in flows[:limit]]}
+    page: api.FlowList = {"flows": await encoded_list(row for _, row in flows[:limit])}
     if len(flows) > limit:
         page["next"] = _place_text(flows[limit - 1][0])
     return page
@@ -102,7 +103,10 @@ def _choose(
     """Yield up to `limit` flows that match. Yield None for other flows, so that the caller can let other tasks run."""
     for place in places:
         known = find_flow(state, place.flow_id)
-        row = flow_view(state, known) if known is not None and _is_wanted(known, job, since_ms) else None
+        row = None
+        for row in flow_view_in_parts(state, known) if known is not None and _is_wanted(known, job, since_ms) else ():
+            if row is None:
+                yield None
         matches = row is not None and (not states or row["state"] in states)
         yield (place, row) if matches and row is not None else None
         limit -= matches
@@ -118,14 +122,20 @@ def _is_wanted(known: KnownFlow, job: str, since_ms: int) -> bool:
 @serves(api.GET)
 async def get_flow(request: web.Request, _: NoQuery) -> api.FlowView:
     """Read a flow with its steps. Each step comes after the steps that it waits for."""
-    return _find_view(node_of(request).state, request.match_info["id"])
+    state = node_of(request).state
+    return await _view(state, _find(state, request.match_info["id"]))
 
 
-def _find_view(state: ClusterState, flow_id: str) -> api.FlowView:
+async def _view(state: ClusterState, known: KnownFlow) -> api.FlowView:
+    (view,) = [each async for each in iterate_cooperatively(flow_view_in_parts(state, known)) if each is not None]
+    return view
+
+
+def _find(state: ClusterState, flow_id: str) -> KnownFlow:
     known = find_flow(state, flow_id)
     if known is None:
         raise Refused("not_found", words(coded("no_flow", flow_id)))
-    return flow_view(state, known)
+    return known
 
 
 @serves(api.RETRY)
@@ -137,12 +147,13 @@ async def retry_flow(request: web.Request, body: api.FlowRetryBody) -> api.Retri
     command = RetryFlow(request.match_info["id"], with_namespace(body.from_) if body.from_ else "")
     if not body.dry_run:
         await commit(request, command)
-        return _response_after(request, command.flow_id)
+        return await _response_after(request, command.flow_id)
     state = await fresh_state(request)
     again = steps_of_retry(state, command)
     if isinstance(again, RefusedCommand):
         raise Refused(again.code.value, words(again.detail), again.index)
-    kept = [step["job"] for step in _find_view(state, command.flow_id)["steps"] if step["job"] not in again]
+    known, repeated = _find(state, command.flow_id), set(again)
+    kept = [key for key in steps_in_order(state, known) if key not in repeated]
     return api.RetriedSteps(flow=command.flow_id, again=list(again), kept=kept)
 
 
@@ -154,14 +165,14 @@ async def cancel_flow(request: web.Request, _: NoFields) -> Reply[api.ChangedFlo
     """
     flow_id = request.match_info["id"]
     await commit(request, CancelFlow(flow_id))
-    return _response_after(request, flow_id)
+    return await _response_after(request, flow_id)
 
 
-def _response_after(request: web.Request, flow_id: str) -> Reply[api.ChangedFlow]:
+async def _response_after(request: web.Request, flow_id: str) -> Reply[api.ChangedFlow]:
     """Respond with the changed flow, or only with its id if the state no longer has the flow.
 
     A flow whose job was deleted is dropped from the state as soon as the flow ends.
     """
     state = node_of(request).state
     known = find_flow(state, flow_id)
-    return Reply(api.FlowId(id=flow_id) if known is None else flow_view(state, known), status=202)
+    return Reply(api.FlowId(id=flow_id) if known is None else await _view(state, known), status=202)

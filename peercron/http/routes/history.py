@@ -36,6 +36,8 @@ from peercron.http.request_parameters import (
     fresh_state,
     with_namespace,
 )
+from peercron.http.response import encoded_list, encoded_response
+from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.history_queries import missing
 
 _PLACE: Final = re.compile(r"([0-9]{1,15})~([0-9]{1,3})~([0-9]{1,15})~([0-9]{1,15})~([^~]{0,99})")
@@ -56,7 +58,7 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
     state, history, now = await fresh_state(request), node_of(request).history, now_ms(request)
     since_ms, until_ms = start_ms(request, query.since), instant_ms(query.until, now)
     wants_live = after is None and until_ms >= now and (not states or states & LIVE_RUN_STATES)
-    live = [row for row in _live_rows(state, states, jobs) if node in ("", *row.nodes.split(","))] if wants_live else []
+    live = await _live_rows(state, states, jobs, node, limit) if wants_live else []
     window = Window(since_ms, until_ms, states - LIVE_RUN_STATES, jobs, node)
 
     def question(connection: sqlite3.Connection) -> tuple[Page, list[api.MissingTime], list[Incident]]:
@@ -67,7 +69,7 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
         return page, missing(connection, history, window), happened
 
     page, lacking, happened = await history.ask(question)
-    rows = [history_view(row, now) for row in (*live[:limit], *page.rows)]
+    rows = await encoded_list(history_view(row, now) for row in (*live, *page.rows))
     events: list[api.IncidentView] = [
         {"at": instant(each.at_ms), "kind": each.kind, "what": each.what, "name": each.name} for each in happened
     ]
@@ -94,7 +96,7 @@ async def copy_rows(request: web.Request, query: api.CopyQuery) -> web.Response:
         happened = incidents(connection, *span, INCIDENTS_MAX) if after is None else []
         return copy_page(page.rows, happened, gaps(connection, *span), _place_text(page.next))
 
-    return web.Response(body=await history.ask(question), content_type="application/json")
+    return encoded_response(await history.ask(question))
 
 
 def _place_text(place: Place | None) -> str:
@@ -113,14 +115,21 @@ async def report(request: web.Request, query: api.ReportQuery) -> api.Report:
     return await report_since(node_of(request), start_ms(request, query.since), now_ms(request))
 
 
-def _live_rows(state: ClusterState, states: frozenset[RunState], jobs: list[str]) -> list[HistoryRow]:
-    """Return the runs that have not ended, the newest first."""
-    runs = [
-        run
-        for run in reversed(state.runs.values())
-        if not run.parent and (not states or run.state in states) and (not jobs or run.job_key in jobs)
-    ]
-    return [row_of_run(state, run) for run in runs]
+async def _live_rows(
+    state: ClusterState, states: frozenset[RunState], jobs: list[str], node: str, limit: int
+) -> list[HistoryRow]:
+    """Return up to `limit` runs that have not ended, the newest first. A run that ends meanwhile may be left out."""
+    rows: list[HistoryRow] = []
+    async for run_id in iterate_cooperatively(list(reversed(state.runs))):
+        run = state.runs.get(run_id)
+        if run is None or run.parent or (states and run.state not in states) or (jobs and run.job_key not in jobs):
+            continue
+        row = row_of_run(state, run)
+        if node in ("", *row.nodes.split(",")):
+            rows.append(row)
+            if len(rows) == limit:
+                break
+    return rows
 
 
 def _read_place(text: str | None) -> Place | None:

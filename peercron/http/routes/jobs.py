@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from itertools import islice
 from typing import Any, cast
@@ -53,6 +54,7 @@ from peercron.http.routes.runs import started_run
 from peercron.jobspec.params import read_params
 from peercron.jobspec.parse import JobSpec, read_job
 from peercron.jobspec.render import render_job
+from peercron.node.cooperative_iteration import filter_cooperatively, list_cooperatively
 
 #: Marks a pause without a duration. Such a pause lasts until somebody resumes the job.
 _NO_END = -1
@@ -72,6 +74,14 @@ def find_job(state: ClusterState, key: str) -> Job:
     return state.jobs[uid]
 
 
+async def chosen_jobs(state: ClusterState, namespace: str | None, owner: str | None, tag: str | None) -> list[Job]:
+    """Return the jobs with this namespace, owner and tag, in order of creation. An argument of None matches any job.
+
+    The jobs are as they were at the call. The state may have changed since.
+    """
+    return await filter_cooperatively(lambda job: json_rows.is_chosen(job, namespace, owner, tag), state.jobs.values())
+
+
 # Routes that read jobs.
 
 
@@ -89,13 +99,13 @@ async def list_jobs(request: web.Request, query: api.JobsQuery) -> api.JobList:
     if after is not None and offset:
         raise BadRequest("query.offset", "cannot be combined with `after`")
     selects = any(each is not None for each in filters)
-    uids = [job.uid for job in json_rows.chosen_jobs(state, *filters)] if selects else uids_in_order(state)
+    uids = [job.uid for job in await chosen_jobs(state, *filters)] if selects else uids_in_order(state)
     start = offset if after is None else place_after(uids, after)
-    found, total = [state.jobs[uid] for uid in uids[start : start + limit + 1]], len(uids)
-    views = (_job_view_with_next_slot(request, job) for job in found[:limit] if job.uid in state.jobs)
+    found, total = uids[start : start + limit + 1], len(uids)
+    views = (_job_view_with_next_slot(request, state.jobs[uid]) for uid in found[:limit] if uid in state.jobs)
     page: api.JobList = {"jobs": await encoded_list(views), "total": total}
     if len(found) > limit:
-        page["next"] = found[limit - 1].uid
+        page["next"] = found[limit - 1]
     return page
 
 
@@ -276,7 +286,10 @@ async def next_slots(request: web.Request, query: api.NextSlotsQuery) -> api.Slo
     """
     state = await fresh_state(request)
     job = find_job(state, job_key(request))
-    slots = _slots_after(job, max(0, instant_ms(query.from_, request.app[CLOCK].wall_ms())), query.n)
+    after_ms = max(0, instant_ms(query.from_, request.app[CLOCK].wall_ms()))
+    slots = await list_cooperatively(islice(_slots_after(job, after_ms), query.n))
+    if job.uid not in state.jobs:  # it was deleted meanwhile
+        raise JobNotFound(job.key)
     trigger = job.definition.trigger
     zone = trigger.timezone if isinstance(trigger, CronTrigger) else "UTC"
     shares = state.slices[job.uid].shares if is_leaderless(job.definition) else ()
@@ -297,15 +310,11 @@ async def next_slots(request: web.Request, query: api.NextSlotsQuery) -> api.Slo
     return {"job": job.key, "paused": job.paused, "timezone": zone, "next": views}
 
 
-def _slots_after(job: Job, after_ms: int, count: int) -> list[int]:
-    """Return up to `count` slots after an instant. Slots after the year 9999 have no date, and are left out."""
-    slots: list[int] = []
-    while len(slots) < count and (slot := next_slot(job.definition.trigger, after_ms, job.uid)) is not None:
-        if slot > INSTANT_MS_MAX:
-            break
-        slots.append(slot)
+def _slots_after(job: Job, after_ms: int) -> Iterator[int]:
+    """Yield the slots after an instant. Slots after the year 9999 have no date, and are left out."""
+    while (slot := next_slot(job.definition.trigger, after_ms, job.uid)) is not None and slot <= INSTANT_MS_MAX:
+        yield slot
         after_ms = slot
-    return slots
 
 
 def _local_time(slot_ms: int, zone: str) -> str:

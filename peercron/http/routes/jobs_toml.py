@@ -16,7 +16,6 @@ from peercron.core.commands.jobs import StageJobs
 from peercron.core.feature_level import SINCE, objection
 from peercron.core.model.jobs import Job
 from peercron.core.reasons import words
-from peercron.core.views import json_rows
 from peercron.doctor.job_preview import PREVIEWS_MAX, preview
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.http.body_fields import json_body
@@ -28,8 +27,8 @@ from peercron.http.request_parameters import (
     fresh_state,
     with_namespace,
 )
-from peercron.http.response import encoded, json_response
-from peercron.http.routes.jobs import find_job
+from peercron.http.response import encoded_list, json_response
+from peercron.http.routes.jobs import chosen_jobs, find_job
 from peercron.jobspec.commands import apply_command
 from peercron.jobspec.jobs_toml import parse_jobs, to_toml
 from peercron.jobspec.parse import JobsDocument, JobSpec, document_steps
@@ -47,12 +46,16 @@ async def plan(request: web.Request, query: api.PruneQuery) -> api.Plan:
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, prune = await _read_document(request, query.prune), query.prune
     state, command = await fresh_state(request), apply_command(document, prune)
+    owned = await _owned_jobs(state, document, prune)
+    await asyncio.sleep(0)
     # `_read_document` has checked the definitions by the rules of this release. If the cluster runs at an older feature
     # level, other rules apply, so `refusal_of_file` must check the definitions again.
-    refused = refusal_of_file(state, command, checked=state.level >= SINCE[StageJobs])
+    current = [state.jobs[job.uid] for job in owned if job.uid in state.jobs]
+    refused = refusal_of_file(state, command, checked=state.level >= SINCE[StageJobs], owned=current)
     if detail := refused.detail if refused is not None else objection(state, command):
         raise Refused(refused.code.value if refused is not None else "unsupported", words(detail))
-    return {"changes": await _changes(request, state, document, prune)}
+    await asyncio.sleep(0)
+    return {"changes": await _changes(request, state, document, owned)}
 
 
 @serves(api.APPLY)
@@ -60,7 +63,8 @@ async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     """Create or update the jobs of a file atomically. ?prune=1 also deletes the other jobs of the file's owner."""
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, prune = await _read_document(request, query.prune), query.prune
-    changes = await _changes(request, await fresh_state(request), document, prune)
+    state = await fresh_state(request)
+    changes = await _changes(request, state, document, await _owned_jobs(state, document, prune))
     done = await commit_job_file(request, apply_command(document, prune))
     return {"changed": int(done.value or 0), "changes": changes}
 
@@ -76,13 +80,13 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
     if query.name is not None:
         jobs = [find_job(state, with_namespace(query.name))]
     else:
-        jobs = json_rows.chosen_jobs(state, query.namespace, query.owner, query.tag)
+        jobs = await chosen_jobs(state, query.namespace, query.owner, query.tag)
     head = render_head(await list_cooperatively(job.definition for job in jobs))
     tables = (render_job(job.definition, paused=job.paused, owner=head.get("owner", "")) for job in jobs)
     if query.format == "toml" or ("format" not in request.query and TOML in request.headers.get("Accept", "")):
         texts = await list_cooperatively(to_toml({"jobs": [table]}) for table in tables)
         return web.Response(text="".join([to_toml(head), *texts]), content_type=TOML, charset="utf-8")
-    return json_response(head | {"jobs": await list_cooperatively(encoded(tables))})
+    return json_response(head | {"jobs": await encoded_list(tables)})
 
 
 async def _read_document(request: web.Request, prune: bool) -> JobsDocument:
@@ -119,25 +123,32 @@ async def _body(request: web.Request) -> Any:
         raise BadRequest("body", f"is not TOML: {error}") from None
 
 
-async def _changes(request: web.Request, state: ClusterState, document: JobsDocument, prune: bool) -> list[api.Change]:
+async def _owned_jobs(state: ClusterState, document: JobsDocument, prune: bool) -> list[Job]:
+    """Return the jobs that are deleted unless the file has them."""
+    return await chosen_jobs(state, None, document.owner, None) if prune else []
+
+
+async def _changes(
+    request: web.Request, state: ClusterState, document: JobsDocument, owned: list[Job]
+) -> list[api.Change]:
     """Return how the file changes each job. The first PREVIEWS_MAX new or changed jobs also get a schedule preview."""
-    changes = await list_cooperatively(_differences(state, document, prune))
-    specs, now_ms = {spec.key: spec.definition for spec in document.specs}, request.app[CLOCK].wall_ms()
+    specs, now_ms = {spec.key: spec for spec in document.specs}, request.app[CLOCK].wall_ms()
+    changes = await list_cooperatively(_differences(state, specs, owned))
     changed = [change for change in changes if change["action"] in ("create", "update")]
     async for change in iterate_cooperatively(changed[:PREVIEWS_MAX]):
         uid = state.job_uids.get(change["job"], "")
         previewed: api.Preview = change
-        previewed.update(preview(state, specs[change["job"]], now_ms, uid, new=not uid))
+        previewed.update(preview(state, specs[change["job"]].definition, now_ms, uid, new=not uid))
     return changes
 
 
-def _differences(state: ClusterState, document: JobsDocument, prune: bool) -> Iterator[api.Change]:
-    specs = {spec.key: spec for spec in document.specs}
+def _differences(state: ClusterState, specs: dict[str, JobSpec], owned: list[Job]) -> Iterator[api.Change]:
+    """Yield the change of each job in `specs`, and delete the other jobs in `owned`."""
     for key, spec in specs.items():
         uid = state.job_uids.get(key)
         yield _difference(state.jobs[uid], spec) if uid is not None else {"job": key, "action": "create"}
-    for job in tuple(state.jobs.values()) if prune else ():
-        if job.definition.owner == document.owner and job.key not in specs:
+    for job in owned:
+        if job.key not in specs:
             yield {"job": job.key, "action": "delete"}
 
 

@@ -33,6 +33,7 @@ from peercron.http.request_parameters import (
     fresh_state,
     with_namespace,
 )
+from peercron.http.response import encoded_list
 from peercron.node.cooperative_iteration import list_cooperatively
 from peercron.node.history_queries import find_old_run
 
@@ -55,7 +56,10 @@ async def list_runs(request: web.Request, query: api.RunsQuery) -> api.RunList:
     if query.job is not None:
         runs = ((None, run) for run in _runs_of(state, with_namespace(query.job)))
     found = [row for row in await list_cooperatively(_choose(runs, query.state, limit + 1)) if row is not None]
-    page: api.RunList = {"runs": [json_rows.run_view(state, run) for _, run in found[:limit]]}
+    # A live run may have changed meanwhile, and its view also reads its shards from the state.
+    current = (run_queries.find_run(state, run.id) if run.finished_ms is None else run for _, run in found[:limit])
+    views = (json_rows.run_view(state, run) for run in current if run is not None)
+    page: api.RunList = {"runs": await encoded_list(views)}
     if len(found) > limit and (place := found[limit - 1][0]) is not None:
         page["next"] = "~".join(map(str, place))
     return page

@@ -36,11 +36,10 @@ async def upcoming_slots(request: web.Request, query: api.UpcomingQuery) -> api.
     state, now_ms = await fresh_state(request), request.app[CLOCK].wall_ms()
     until_ms = now_ms + query.hours * 60 * MINUTE_MS
     jobs = [] if state.paused else list(state.jobs.values())
-    first = [
-        (at_ms, job.uid)
-        async for job in iterate_cooperatively(jobs)
-        if not job.paused and (at_ms := next_slot(job.definition.trigger, now_ms, job.uid)) is not None
-    ]
+    first: list[tuple[int, str]] = []
+    async for job in iterate_cooperatively(jobs):
+        if not job.paused and (at_ms := next_slot(job.definition.trigger, now_ms, job.uid)) is not None:
+            heapq.heappush(first, (at_ms, job.uid))
     slots = await list_cooperatively(_in_order(state, first, until_ms))
     if len(slots) > SLOTS_MAX:
         last_ms = slots[-1][0]
@@ -48,12 +47,14 @@ async def upcoming_slots(request: web.Request, query: api.UpcomingQuery) -> api.
         # Leave out the last minute, which lacks some slots, unless it is the only one.
         until_ms = minute_ms - 1 if slots[0][0] < minute_ms else last_ms
     minutes: dict[int, api.UpcomingMinute] = {}
-    for at_ms, key in slots:
+    async for at_ms, key in iterate_cooperatively(slots):
         if at_ms > until_ms:
             break
         if not key:
             continue
-        minute = minutes.setdefault(at_ms // MINUTE_MS, {"at": instant(at_ms), "slots": 0, "jobs": []})
+        if at_ms // MINUTE_MS not in minutes:
+            minutes[at_ms // MINUTE_MS] = {"at": instant(at_ms), "slots": 0, "jobs": []}
+        minute = minutes[at_ms // MINUTE_MS]
         minute["slots"] += 1
         if len(minute["jobs"]) < JOBS_NAMED and key not in minute["jobs"]:
             minute["jobs"].append(key)
@@ -66,10 +67,9 @@ def _in_order(state: ClusterState, first: list[tuple[int, str]], until_ms: int) 
     The key is "" if the slot falls on a day that the job excludes. Stops after SLOTS_MAX + 1 slots: the last one tells
     the caller that there are too many.
 
-    `first` has one pair for each job: the time of its first slot (UTC ms), and its uid.
+    `first` is a heap with one pair for each job: the time of its first slot (UTC ms), and its uid. It is used up.
     """
-    soonest, count = list(first), 0
-    heapq.heapify(soonest)
+    soonest, count = first, 0
     while soonest and soonest[0][0] <= until_ms and count <= SLOTS_MAX:
         at_ms, uid = soonest[0]
         job = state.jobs.get(uid)  # the job may have been deleted meanwhile

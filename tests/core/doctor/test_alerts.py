@@ -33,7 +33,7 @@ def test_a_broken_expectation_is_reported_with_its_age(kind: ProblemKind, check:
     state.problems["x"] = Problem(kind, "default/job", NOW, NOW, 1, reason="why")
     state.problems["y"] = Problem(kind, "default/gone", NOW, NOW, 1, reason="why")
     expected = warning(check, "job default/job", "why, first noticed 1h 0m ago", "peercron job explain job")
-    assert list(of_problems(state, "a", LATER)) == ([expected] if check else [])
+    assert list(of_problems(state, state.problems.values(), "a", LATER)) == ([expected] if check else [])
 
 
 def test_a_node_reports_the_problems_that_other_nodes_found_on_their_hosts() -> None:
@@ -41,7 +41,9 @@ def test_a_node_reports_the_problems_that_other_nodes_found_on_their_hosts() -> 
     for name in ("a", "b"):
         state.problems[name] = Problem(ProblemKind.DISK, name, NOW, NOW, 1, reason="the disk is full")
     advice = "run `peercron doctor --addr` with the address of b"
-    assert list(of_problems(state, "a", LATER)) == [warning("disk_full", "node b", "the disk is full", advice)]
+    assert list(of_problems(state, state.problems.values(), "a", LATER)) == [
+        warning("disk_full", "node b", "the disk is full", advice)
+    ]
 
 
 def test_a_failed_flow_names_the_step_and_the_command_that_continues_it() -> None:
@@ -52,7 +54,7 @@ def test_a_failed_flow_names_the_step_and_the_command_that_continues_it() -> Non
     done(state, finished(only_run(state)))
     place(state)
     done(state, finished(only_run(state, "step"), AttemptState.FAILED, reason="exit code 1"))
-    (finding,) = of_problems(state, "a", LATER)
+    (finding,) = of_problems(state, state.problems.values(), "a", LATER)
     assert (finding.check, finding.where, finding.advice) == (
         "flow_failed",
         "job default/job",

@@ -360,7 +360,7 @@ def test_dead_letters_are_reported_for_their_original_queue() -> None:
     item = done(state, PutItem("default", "mail", b"1")).value
     token = done(state, ReceiveItems("default", "mail")).index
     done(state, NackItems(token, (item,), reason="no such address"))
-    (finding,) = queues_and_locks.of_queues(state, NOW + 10 * ITEM_OLD_MS)
+    (finding,) = filter(None, queues_and_locks.of_queues(state, NOW + 10 * ITEM_OLD_MS))
     assert (finding.check, finding.where) == ("dead_letters", "queue default/mail")
     assert finding.what == "1 item in the dead-letter queue; the last one: no such address"
 

@@ -22,6 +22,7 @@ from peercron.core.views.activity_report import (
     LONG_MS_MIN,
     RUNNING_NAMED,
     ReportLine,
+    is_named,
     longest_running,
     node_lines,
     problem_lines,
@@ -49,6 +50,10 @@ class Usual(NamedTuple):
     longest_ms: int
 
 
+def other_problem_lines(state, named):
+    return problem_lines(state, [each for each in state.problems.values() if not is_named(state, each, named)])
+
+
 def test_a_node_that_has_returned_is_not_reported_as_a_problem() -> None:
     state = cluster("n1", "n2")
     done(state, ExpireSession("id-n2", 1), NOW)
@@ -65,11 +70,11 @@ def test_only_a_run_that_takes_far_longer_than_usual_is_reported_as_a_problem() 
     state = cluster("n1")
     put(state)
     fired(state, NOW + 1_000)
-    (line,) = running_lines(state, {}, NOW + 6 * HOUR)
+    (line,) = running_lines(state, state.runs, {}, NOW + 6 * HOUR)
     assert not line.is_wrong
-    (line,) = running_lines(state, {"default/job": Usual(HOUR, HOUR)}, NOW + HOUR)
+    (line,) = running_lines(state, state.runs, {"default/job": Usual(HOUR, HOUR)}, NOW + HOUR)
     assert not line.is_wrong
-    (line,) = running_lines(state, {"default/job": Usual(HOUR, HOUR)}, NOW + 6 * HOUR)
+    (line,) = running_lines(state, state.runs, {"default/job": Usual(HOUR, HOUR)}, NOW + 6 * HOUR)
     assert (line.is_wrong, line.why) == (True, "for 5h 59m, usually 1h 0m")
 
 
@@ -105,12 +110,12 @@ def test_a_failed_flow_is_named_once_with_the_command_that_repairs_it() -> None:
         place(state)
         done(state, finished(only_run(state, name), outcome))
     assert list(state.problems) == ["failed default/step", "flow default/job"]
-    (line,) = problem_lines(state, ())
+    (line,) = other_problem_lines(state, ())
     assert (line.what, line.name, line.command[:20]) == ("failed", "default/step", "peercron flow retry ")
-    assert list(problem_lines(state, {("failed", "default/step")})) == []
+    assert list(other_problem_lines(state, {("failed", "default/step")})) == []
     del state.problems["failed default/step"]
-    assert [line.what for line in problem_lines(state, ())] == ["flow"]
-    assert list(problem_lines(state, {("failed", "default/step")})) == []
+    assert [line.what for line in other_problem_lines(state, ())] == ["flow"]
+    assert list(other_problem_lines(state, {("failed", "default/step")})) == []
 
 
 def test_failed_runs_without_a_schedule_are_not_repaired_by_a_backfill() -> None:
@@ -204,8 +209,8 @@ def test_runs_are_listed_after_a_minute_and_are_wrong_after_twice_their_usual_ti
     fired(state, NOW + 1_000)
     since_ms = NOW + 1_000
     run = only_run(state)
-    assert list(running_lines(state, {}, since_ms + LONG_MS_MIN - 1)) == []
-    assert list(running_lines(state, {}, since_ms + LONG_MS_MIN)) == [
+    assert list(running_lines(state, state.runs, {}, since_ms + LONG_MS_MIN - 1)) == []
+    assert list(running_lines(state, state.runs, {}, since_ms + LONG_MS_MIN)) == [
         ReportLine("running", "default/job", since_ms, "for 1m 0s", f"peercron run show {run.id}", False, run.id)
     ]
     for longest_ms, took_ms, is_wrong in (
@@ -214,7 +219,7 @@ def test_runs_are_listed_after_a_minute_and_are_wrong_after_twice_their_usual_ti
         (1, LONG_MS_MIN, False),
         (1, LONG_MS_MIN + 1, True),
     ):
-        (line,) = running_lines(state, {"default/job": Usual(1, longest_ms)}, since_ms + took_ms)
+        (line,) = running_lines(state, state.runs, {"default/job": Usual(1, longest_ms)}, since_ms + took_ms)
         assert line.is_wrong is is_wrong
 
 
@@ -224,7 +229,7 @@ def test_the_runs_that_have_run_for_the_longest_time_are_listed_first() -> None:
     made = [str(done(state, RunJob("default/job"), NOW + n).value) for n in range(RUNNING_NAMED + 2)]
     place(state)
     done(state, finished(state.runs[made[0]]))
-    assert [run.id for run in longest_running(state)] == made[1 : RUNNING_NAMED + 1]
+    assert [run.id for run in longest_running(state, state.runs)] == made[1 : RUNNING_NAMED + 1]
 
 
 def test_runs_that_wait_for_a_lost_node_are_counted_from_their_oldest_slot() -> None:
@@ -248,12 +253,12 @@ def test_open_problems_are_listed_from_the_oldest_with_their_commands() -> None:
         "late": Problem(ProblemKind.LATE, "default/job", NOW + 3, NOW + 9, 3),
         "node": Problem(ProblemKind.NODE_LOST, "b", NOW, NOW, 1),
     }
-    assert list(problem_lines(state, ())) == [
+    assert list(other_problem_lines(state, ())) == [
         ReportLine("late", "default/job", NOW + 3, "", "peercron job explain job", count=3),
         ReportLine("disk", "a", NOW + 5, "the disk is full", "peercron doctor"),
         ReportLine("failed", "default/job", NOW + 1_000, "exit code 1", f"peercron run retry {run.id}", run_id=run.id),
     ]
-    assert [line.what for line in problem_lines(state, {("disk", "a"), ("late", "other")})] == ["late", "failed"]
+    assert [line.what for line in other_problem_lines(state, {("disk", "a"), ("late", "other")})] == ["late", "failed"]
 
 
 def test_only_whole_runs_that_have_begun_are_running() -> None:
@@ -263,7 +268,7 @@ def test_only_whole_runs_that_have_begun_are_running() -> None:
     run_id = str(done(state, RunJob("default/job")).value)
     done(state, RunJob("default/waits"))
     place(state)
-    assert [run.id for run in longest_running(state)] == [run_id]
+    assert [run.id for run in longest_running(state, state.runs)] == [run_id]
 
 
 def test_a_failed_run_of_a_flow_is_repaired_by_a_retry_of_the_flow_while_it_is_kept() -> None:
@@ -276,10 +281,10 @@ def test_a_failed_run_of_a_flow_is_repaired_by_a_retry_of_the_flow_while_it_is_k
     trouble = Missed(row, NOW, NOW, is_missed=False)
     commands = [next(trouble_lines(state, [trouble._replace(is_missed=missed)])).command for missed in (False, True)]
     assert commands == [f"peercron flow retry {run_id}", f"peercron run retry {run_id}"]
-    assert [line.command for line in problem_lines(state, ())] == [f"peercron flow retry {run_id}"]
+    assert [line.command for line in other_problem_lines(state, ())] == [f"peercron flow retry {run_id}"]
     state.ended_flows.clear()
     assert next(trouble_lines(state, [trouble])).command == f"peercron run retry {run_id}"
-    assert {line.command for line in problem_lines(state, ())} == {f"peercron run retry {run_id}"}
+    assert {line.command for line in other_problem_lines(state, ())} == {f"peercron run retry {run_id}"}
 
 
 def test_only_nodes_that_were_away_and_have_returned_are_named_as_such() -> None:
@@ -334,5 +339,5 @@ def test_a_failed_flow_is_listed_unless_the_report_already_names_its_step() -> N
         place(state)
         done(state, finished(only_run(state, name), outcome))
     del state.problems["failed default/step"]
-    assert [line.what for line in problem_lines(state, ())] == ["flow"]
-    assert list(problem_lines(state, {("failed", "default/step")})) == []
+    assert [line.what for line in other_problem_lines(state, ())] == ["flow"]
+    assert list(other_problem_lines(state, {("failed", "default/step")})) == []

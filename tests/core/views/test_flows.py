@@ -6,13 +6,14 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import DeleteJob, PauseJob
-from peercron.core.commands.runs import CancelFlow, RunJob
+from peercron.core.commands.runs import CancelFlow, RetryFlow, RunJob
 from peercron.core.model.policies import FlowPolicy, Mode, Require
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import CronTrigger, ManualTrigger
-from peercron.core.queries.packed_flows import find_flow
-from peercron.core.views.flows import flow_view
-from tests.core.builders import NOW, SECOND, cluster, done, finished, only_run, place, put, started
+from peercron.core.queries.packed_flows import find_flow, flows_of
+from peercron.core.views.flows import flow_view, flow_view_in_parts
+from tests.core.builders import NOW, SECOND, cluster, done, finished, job, only_run, place, put, started
+from tests.http.large_state import add_failed_flow
 
 AT = "1970-01-01T00:16:4{}.000Z".format
 
@@ -213,3 +214,18 @@ def test_a_retry_also_runs_a_job_that_was_added_to_the_flow_since() -> None:
     end(state, "alarm")
     put(state, "late", trigger=ManualTrigger(), after=("default/load",))
     assert view(state, flow_id)["retry"] == [f"default/{name}" for name in ("load", "sum", "alarm", "late", "mail")]
+
+
+def test_a_view_in_parts_shows_the_flow_as_it_was_at_the_beginning() -> None:
+    state = cluster("a")
+    add_failed_flow(state, "wide", 5, NOW)
+    flow_id = next(flows_of(state, job(state, "wide").uid)).flow.id
+    done(state, RetryFlow(flow_id))
+    place(state)
+    known = find_flow(state, flow_id)
+    expected, parts = flow_view(state, known), flow_view_in_parts(state, known)
+    assert next(parts) is None
+    for n in range(5):
+        done(state, finished(only_run(state, f"wide-{n}")))
+        done(state, DeleteJob(f"default/wide-{n}"))
+    assert [view for view in parts if view is not None] == [expected]

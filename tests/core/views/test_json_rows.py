@@ -20,9 +20,9 @@ from peercron.core.model.shared_state import Key
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.views.json_rows import (
-    chosen_jobs,
     find_run_view,
     instant,
+    is_chosen,
     job_view,
     ledger_view,
     member_view,
@@ -260,7 +260,7 @@ def test_jobs_are_chosen_by_namespace_owner_and_tag() -> None:
         (("default", "ops", "db"), "x"),
         (("lab", None, "db"), ""),
     ):
-        assert "".join(row.definition.name for row in chosen_jobs(state, *chosen)) == names
+        assert "".join(row.definition.name for row in state.jobs.values() if is_chosen(row, *chosen)) == names
 
 
 def test_a_ledger_entry_names_its_node_if_any() -> None:

@@ -14,7 +14,7 @@ from peercron.core.model.params import Params
 from peercron.core.model.policies import SIDE_BY_SIDE, Overlap
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.jobs_of_flow import steps_behind
-from peercron.core.queries.packed_flows import find_flow, flow_of_slot, pack_flow
+from peercron.core.queries.packed_flows import find_flow, flow_of_slot, has_flow, pack_flow
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import stored
 from peercron.core.struct_rows import replace
@@ -152,7 +152,7 @@ def flow_to_repeat(state: ClusterState, job: Job, run_id: str) -> str:
     """
     run = find_run(state, run_id)
     flow_id = run.flow if run is not None else flow_of_slot(state, job, run_id)
-    return flow_id if flow_id and state.level >= FLOWS_LEVEL and find_flow(state, flow_id) is not None else ""
+    return flow_id if flow_id and state.level >= FLOWS_LEVEL and has_flow(state, flow_id) else ""
 
 
 def reopen_step(state: ClusterState, flow_id: str, job: Job) -> None:
