@@ -31,8 +31,9 @@ from tests.http.conftest import NOW_MS, Site
 from tests.http.large_state import Size, add_live_runs, fill
 
 TURN_MS_MAX = 100
-#: These requests exceed the limit at the full size. Each is one atomic command that creates or deletes 20,000 jobs.
-ATOMIC = {"POST /v1/apply", "POST /v1/apply?prune=1"}
+#: These requests exceed the limit at the full size, because each ends in one atomic command. It creates or deletes
+#: about 20,000 jobs, or replaces the whole state.
+ATOMIC = {"POST /v1/apply", "POST /v1/apply?prune=1", "PUT /v1/snapshot?force=1"}
 
 
 class Walk:
