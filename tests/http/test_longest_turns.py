@@ -21,12 +21,13 @@ import pytest
 
 from peercron.api.credentials import run_credential
 from peercron.background.problem_watcher import ProblemWatcher
+from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.limits import JOBS_PER_FILE_MAX, LEDGER_KEPT_PER_JOB
 from peercron.core.queries.history_rows import known_rows
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.http.routes.metrics import METRICS_REGISTRY
 from peercron.wire.snapshot_parts_reader import Staging
-from tests.core.builders import only_run
+from tests.core.builders import info, only_run
 from tests.http.conftest import NOW_MS, Site
 from tests.http.large_state import Size, add_live_runs, fill
 
@@ -247,7 +248,10 @@ async def administer(walk: Walk) -> None:
     await walk.ask("PUT /v1/alerts/cluster", {"channels": []})
     await walk.ask("POST /v1/alerts:silence", {"pattern": "*", "duration": "1h"})
     await walk.ask("POST /v1/members", {"address": "127.0.0.1:1", "name": "invited"})
+    await walk.site.node.do(OpenSession(info("gone"), 1))
+    await walk.site.node.do(ExpireSession("id-gone", 1))
     await walk.each("""
+        POST /v1/members/gone:confirm-down
         GET /v1/members
         DELETE /v1/members/invited
         POST /v1/members/n1:drain
