@@ -34,7 +34,8 @@ imported the classes and wait, without a lease or work. A waiting worker is assi
 attempt ends.
 
 Rules for this package:
-1. The guardian never blocks: not on the disk, on a starting program or on the node.
+1. The guardian never blocks: not on the disk, on a starting program or on the node. Only while it has no node does it
+   touch a file: its socket.
 2. The processes of an attempt are found as descendants of its shepherd, not by group, session or environment. The
    shepherd adopts orphans, so a process cannot escape by setsid, a double fork or an empty environment. Processes that
    another service starts (`docker run`, `at`) are not part of the attempt. If guardian and shepherd were both killed,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import time
 from collections.abc import Callable, Iterator
@@ -12,6 +13,7 @@ from urllib.parse import quote
 import pytest
 
 from peercron.execution.host_processes import Process, find_process
+from peercron.host import parent_process
 from tests.execution.conftest import is_dead
 from tests.system.netns import Network, unavailable_reason
 from tests.system.processes import STOP_S, Cluster, Node, cluster_in, entries, wait_for
@@ -97,6 +99,16 @@ def test_a_run_that_ends_while_its_node_is_dead_keeps_its_result(tmp_path: Path)
             wait_for(lambda: is_dead(run.process), "the command to end")
         cluster.wait_ready()
         run.check_result()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("end", [Node.kill, stop_for_restart], ids=["kill", "restart"])
+def test_an_embedded_node_or_one_of_the_demo_leaves_no_process(tmp_path: Path, monkeypatch, end) -> None:
+    monkeypatch.setenv(parent_process.VARIABLE, str(os.getpid()))
+    with cluster_in(tmp_path, size=1, forked=False) as cluster:
+        run = LongRun(cluster, lost_after="1h")
+        end(run.node)
+        wait_for(lambda: is_dead(run.process) and not run.node.guardians(), "the command and the guardian to end")
 
 
 @pytest.mark.slow

@@ -69,6 +69,10 @@ class AdoptionSocket:
             raise
         selector.register(self._listener, selectors.EVENT_READ, lambda _: self._accept())
 
+    def is_removed(self) -> bool:
+        """Return whether the socket's file is gone, for example with its data directory. Then no node can come."""
+        return not os.path.exists(self._path)
+
     def close(self) -> None:
         if self._listener.fileno() >= 0:
             self._selector.unregister(self._listener)

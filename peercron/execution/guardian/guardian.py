@@ -5,8 +5,8 @@ The guardian runs in a session of its own, so that signals to the node's termina
 When the node stops, the guardian ends all attempts, and then exits. When the node dies or restarts, extended attempts
 go on, and the guardian waits for the next node to adopt them. It starts no further attempt, and exits when it is empty.
 
-The event loop must never block: the guardian does not wait for a process or for the node. It uses the disk only to
-create and remove the socket for the next node.
+The event loop must never block: the guardian does not wait for a process or for the node. It uses the disk only for
+the socket at which it waits for the next node.
 An internal error ends the guardian. Its shepherds then end their attempts, and the node starts a new guardian.
 """
 
@@ -29,7 +29,6 @@ from peercron.execution.constants import (
     MESSAGES_PER_TURN_MAX,
     REPORT_BYTES_MAX,
     REPORT_WAIT_S,
-    RESULT_WAIT_S,
     RUNNING_MAX_MAX,
     WAIT_S_MAX,
 )
@@ -111,8 +110,9 @@ class Guardian:
         if self._received or self._node_died or self._terminated:
             return 0.0
         wake_at = min(self._shepherds.end_idle_at, self._results.drop_at)
+        wake_at = min(wake_at, now() + WAIT_S_MAX) if self._adoption_socket else wake_at
         if not self._attempts and not self._orphans.expected:
-            return None if wake_at == math.inf else min(max(0.0, wake_at - now()), RESULT_WAIT_S)
+            return None if wake_at == math.inf else max(0.0, wake_at - now())
         lease = self._lease.deadlines
         wake_at = min(wake_at, min((attempt.wake_at(lease) for attempt in self._attempts.values()), default=math.inf))
         wake_at = min(wake_at, self._process_limit.check_at) if self._attempts else wake_at
@@ -374,7 +374,7 @@ class Guardian:
     def _enforce_deadlines(self) -> None:
         instant = now()
         self._shepherds.end_idle(instant)
-        if self._results.drop_at <= instant:
+        if self._results.drop_at <= instant or (self._adoption_socket and self._adoption_socket.is_removed()):
             self._close(reasons.NODE_DIED)
         self._enforce_process_limit(instant)
         lease = self._lease.deadlines

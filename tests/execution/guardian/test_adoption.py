@@ -28,6 +28,14 @@ def test_a_guardian_exits_if_no_node_comes_for_its_results(host, tmp_path) -> No
     assert (host.time.now_s, list(tmp_path.iterdir())) == (pytest.approx(33.0 + RESULT_WAIT_S), [])
 
 
+def test_a_guardian_exits_when_its_data_directory_is_removed(host, tmp_path) -> None:
+    host.launch(1.0, "a", attempt={}, lost_after_s=30)
+    host.report(2.0, 1, **SUCCESS | {"idle": False})
+    host.lose_node(3.0)
+    host.time.at(9.5, (tmp_path / "guardian.socket").unlink)
+    assert host.run(11.0)
+
+
 def test_only_the_newest_results_of_extended_attempts_are_kept(host, monkeypatch) -> None:
     monkeypatch.setattr(adoption, "RESULTS_KEPT_MAX", 2)
     for pid, (key, lost_after_s) in enumerate({"a": 30, "b": 30, "c": 30, "d": 0}.items(), 1):
