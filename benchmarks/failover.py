@@ -9,9 +9,11 @@ Two figures are measured, while small writes go to the surviving nodes at a stea
 write gap   The longer of two times. The first is from the signal to the first accepted write that was sent after it.
             The second is the longest pause between accepted writes in that time. If this pause began before the signal,
             it still counts in full.
-slot lag    Jobs run every 200 ms. The lag has two values: the longest time from a slot to the creation of its run, and
-            the longest time from a slot to the start of its first process. The slots of the first second after the
-            signal are measured. If the writes are interrupted for longer, all slots of that time are measured.
+slot lag    Jobs run every 200 ms. The slots of the first second after the signal are measured. If the writes are
+            interrupted for longer, all slots of that time are measured. Each trial gives the longest time from a slot
+            to the creation of its run, to the start of its first process, and from the new leader's first write to
+            that start. For a slot that came due after this write, the last figure counts from the slot.
+            Runs that the node had been given before the signal, and had not started, are shown apart.
 """
 
 from __future__ import annotations
@@ -49,7 +51,7 @@ from benchmarks.support.cluster import (
 )
 from benchmarks.support.etcd_cluster import Etcd, etcd_installed
 from benchmarks.support.report import Series, machine_facts, percentile, plot, table, write_json
-from benchmarks.throughput.slot_lag import FrequentJobs
+from benchmarks.throughput.slot_lag import EVERY_MS, FrequentJobs, SlotLag
 
 WARM_UP_S = 0.4
 #: The signal is delayed by a random time up to this, so that it hits all phases of the heartbeat equally.
@@ -57,6 +59,13 @@ SIGNAL_DELAY_S_MAX = 0.15
 #: After the interruption, a trial continues for this long, to detect further interruptions.
 RECOVERED_S = 1.0
 TIMEOUT_S = 30.0
+#: Title of a table -> the field of Trial whose largest values it shows.
+LAGS = {
+    "longest time from a slot to its run, ms": "created_lag_ms",
+    "slots due after the signal: longest time from a slot to its process, ms": "started_lag_ms",
+    "the same, from the new leader's first write, ms": "after_write_ms",
+    "runs that the node already had: longest time from a slot to its process, ms": "held_lag_ms",
+}
 
 
 @dataclass(slots=True)
@@ -76,6 +85,12 @@ class Trial:
     resolution_ms: float
     created_lag_ms: list[float] = field(default_factory=list)
     started_lag_ms: list[float] = field(default_factory=list)
+    #: As `started_lag_ms`, but from the first accepted write if the slot was due before it.
+    after_write_ms: list[float] = field(default_factory=list)
+    #: From slot to process, for the runs that the node had at the signal and that began after it.
+    held_lag_ms: list[float] = field(default_factory=list)
+    #: Number of slots that came due after the signal, and whose run was given to the node all the same.
+    given_to_node: int = 0
     slots_missing: int = 0
 
     @property
@@ -117,10 +132,25 @@ async def trial(cluster: Cluster, name: str, pace_s: float, jobs: FrequentJobs |
     intervals = intervals_ms(prober.accepted, signal_ns, first)
     result = Trial(name, leader.name, *intervals)
     if jobs is not None:
-        lag = await jobs.lag(survivors, signal_ms, signal_ms + max(result.since_signal_ms, RECOVERED_S * 1e3))
-        result.created_lag_ms, result.started_lag_ms, result.slots_missing = lag.created_ms, lag.started_ms, lag.missing
+        lag = await jobs.lag(
+            survivors, signal_ms - EVERY_MS, signal_ms + max(result.since_signal_ms, RECOVERED_S * 1e3)
+        )
+        add_lag(result, lag, signal_ms)
     await restart(leader, name)
     return result
+
+
+def add_lag(result: Trial, lag: SlotLag, signal_ms: float) -> None:
+    """Sort the slots into those that came due after the signal, and those whose runs the node already had."""
+    result.created_lag_ms, result.slots_missing = lag.created_ms, lag.missing
+    write_ms = signal_ms + result.since_signal_ms
+    for slot_ms, lag_ms, node in zip(lag.slots_ms, lag.started_ms, lag.first_nodes, strict=True):
+        if slot_ms > signal_ms:
+            result.started_lag_ms.append(lag_ms)
+            result.after_write_ms.append(slot_ms + lag_ms - max(slot_ms, write_ms))
+            result.given_to_node += node == result.node
+        elif node == result.node and slot_ms + lag_ms > signal_ms:
+            result.held_lag_ms.append(lag_ms)
 
 
 async def restart(node: Node, name: str) -> None:
@@ -171,24 +201,23 @@ def clusters(options: argparse.Namespace, folder: Path) -> list[Cluster]:
 
 def summary(results: dict[str, list[Trial]], signals: list[str]) -> str:
     """Return the tables with the results."""
-    gaps, later, created, started = [], [], [], []
+    gaps, later = [], []
+    lags: dict[str, list[Series]] = {title: [] for title in LAGS}
     for label, trials in results.items():
         for name in signals:
             selected = [t for t in trials if t.signal == name]
             gaps.append(Series(f"{label}, {name}", [t.gap_ms for t in selected]))
             later.append(Series(f"{label}, {name}", [t.later_interruption_ms for t in selected]))
-            if any(t.created_lag_ms for t in selected):
-                created_ms = [max(t.created_lag_ms) for t in selected if t.created_lag_ms]
-                started_ms = [max(t.started_lag_ms) for t in selected if t.started_lag_ms]
-                created.append(Series(f"{label}, {name}", created_ms))
-                started.append(Series(f"{label}, {name}", started_ms))
+            for title, attribute in LAGS.items():
+                if longest := [max(values) for t in selected if (values := getattr(t, attribute))]:
+                    lags[title].append(Series(f"{label}, {name}", longest))
     tables = [table("write gap, ms", gaps), table("longest interruption in the second after the write gap, ms", later)]
-    if created:
-        tables += [table("longest time from a slot to its run, ms", created)]
-        tables += [table("longest time from a slot to its process, ms", started)]
+    tables += [table(title, series) for title, series in lags.items() if series]
+    given = sum(t.given_to_node for trials in results.values() for t in trials)
     missing = sum(t.slots_missing for trials in results.values() for t in trials)
     usual = (f"{label} {median(t.resolution_ms for t in trials):.1f} ms" for label, trials in results.items())
     notes = f"time between two writes before the signal, p99: {', '.join(usual)}; slots without a process: {missing}"
+    notes += f"; slots due after the signal that were given to that node: {given}"
     return "\n\n".join([*tables, notes])
 
 

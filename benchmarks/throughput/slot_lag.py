@@ -26,6 +26,10 @@ class SlotLag:
 
     created_ms: list[float]
     started_ms: list[float]
+    #: The slots of `started_ms`, in the same order, in milliseconds since 1970.
+    slots_ms: list[int]
+    #: For each of these slots, the node of its first attempt.
+    first_nodes: list[str]
     #: Number of slots without a started process.
     missing: int
 
@@ -58,17 +62,23 @@ class FrequentJobs:
         due = {(name, slot) for name in self.names for slot in range(first, int(to_ms) + 1, EVERY_MS)}
         created: dict[tuple[str, int], float] = {}
         started: dict[tuple[str, int], float] = {}
+        first_nodes: dict[tuple[str, int], str] = {}
         deadline = time.monotonic() + START_TIMEOUT_S
         while due - started.keys() and time.monotonic() < deadline:
             for name in self.names:
                 for run in await self._runs(nodes, name):
                     self._record(name, run, created, started)
+                    for attempt in run["attempts"][:1]:
+                        first_nodes[name, run["slot"]] = attempt["node"]
             await asyncio.sleep(READ_INTERVAL_S)
         for name, slot in due - started.keys():
             print(f"{name}: no process for slot {slot}", file=sys.stderr)
+        begun = sorted(due & started.keys())
         return SlotLag(
             [created[key] - key[1] for key in due if key in created],
-            [started[key] - key[1] for key in due if key in started],
+            [started[key] - key[1] for key in begun],
+            [slot for _, slot in begun],
+            [first_nodes[key] for key in begun],
             len(due - started.keys()),
         )
 
