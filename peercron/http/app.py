@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from io import BytesIO
 
@@ -120,7 +121,7 @@ def _checked(route: Route) -> Handler:
         response = await route.handler(request)
         if route.endpoint.method == "GET" and isinstance(response, web.Response):
             _compress(request, response)
-            _send_in_chunks(response)
+            await _send_in_chunks(response)
         return response
 
     return handle
@@ -133,9 +134,10 @@ def _compress(request: web.Request, response: web.Response) -> None:
         response.enable_compression()
 
 
-def _send_in_chunks(response: web.Response) -> None:
+async def _send_in_chunks(response: web.Response) -> None:
     """Send a very long body in chunks. Otherwise it is copied into the buffer of the connection all at once."""
     if isinstance(response.body, bytes) and len(response.body) >= CHUNKED_BYTES_MIN:
+        await asyncio.sleep(0)  # the encoder has just copied the body in this turn, and aiohttp copies it again
         response.body = BytesIO(response.body)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 
 from aiohttp import web
 
@@ -20,7 +20,7 @@ from peercron.node.shared_state_feed import Batch, ChangeLine
 INDEX_DIGITS_MAX = 18
 
 
-async def next_changes(request: web.Request, index: int, listing: Callable[[], KeyList]) -> web.Response:
+async def next_changes(request: web.Request, index: int, listing: Callable[[], Awaitable[KeyList]]) -> web.Response:
     """Return the changes after ?index=N. If there are none yet, wait for them, at most as long as ?wait.
 
     The response also has the fields that `listing` returns, and an `index`. To get the next changes, the client sends
@@ -37,7 +37,7 @@ async def next_changes(request: web.Request, index: int, listing: Callable[[], K
         batch = _changes_after(request, index)
         if not is_changed:
             break
-    body: KeyList = {**listing(), "index": batch.index, "changes": [line.raw for line in batch.lines]}
+    body: KeyList = {**await listing(), "index": batch.index, "changes": [line.raw for line in batch.lines]}
     return json_response(body, headers={"Peercron-Index": str(batch.index)})
 
 

@@ -24,7 +24,7 @@ from peercron.http.request_parameters import (
     expected_revision,
     fresh_state,
 )
-from peercron.http.response import blocking_response, revision_etag
+from peercron.http.response import blocking_response, encoded_list, revision_etag
 from peercron.http.shared_state_watch import is_watch, next_changes, watch
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.shared_state_feed import is_json, value_view
@@ -53,7 +53,7 @@ async def list_keys(request: web.Request, query: api.KeysQuery) -> web.StreamRes
     async for _ in iterate_cooperatively(sort_keys(node_of(request).state, namespace)):
         pass
 
-    def listing() -> api.KeyList:
+    async def listing() -> api.KeyList:
         state = node_of(request).state
         entries = state.keys.get(namespace, {})
         # The keys are sorted, so all keys with this prefix are adjacent. `names_after` leaves out `start` itself, so a
@@ -62,7 +62,8 @@ async def list_keys(request: web.Request, query: api.KeysQuery) -> web.StreamRes
         first = [prefix] if start == prefix > after and prefix in entries else []
         following = takewhile(lambda name: name.startswith(prefix), names_after(state, namespace, start))
         names, more = page_of_sorted(chain(first, following), query.limit)
-        keys = [_key_view(name, entries[name], with_value=query.values) for name in names]
+        rows = zip(names, [entries[name] for name in names], strict=True)  # the state may change from here on
+        keys = await encoded_list(_key_view(name, row, with_value=query.values) for name, row in rows)
         page: api.KeyList = {"namespace": namespace, "keys": keys}
         if more:
             page["next"] = more["next"]
