@@ -1,6 +1,6 @@
 """Gives running jobs of different ages a trouble for some seconds, and prints how much of their work was thrown away.
 
-    python -m benchmarks.faults.work_thrown_away                           # about six minutes
+    python -m benchmarks.faults.work_thrown_away                           # about seven minutes
     python -m benchmarks.faults.work_thrown_away --beside OLD/bin/python   # also with the release in that environment
 
 Each trouble has its own cluster of three nodes with default settings, and all clusters run at the same time. The runs
@@ -40,8 +40,10 @@ NODE: Final = Path(__file__).with_name("node_with_slow_disk.py")
 SETTLE_S: Final = 4.0
 #: An attempt that has written nothing for this time has stopped.
 SILENT_S: Final = 2.0
-#: Clusters start one after another, because a slow start could cause an election.
+#: How long a cluster may take to be whole again after a trouble.
 START_S: Final = 90.0
+#: The clusters have their troubles this far apart. Nodes that start at the same time would prolong each other's outage.
+APART_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +147,7 @@ async def _measure(
         async with starting:
             await start_nodes(cluster)
         async with starting:  # the lock is fair, so this waits until all clusters have started
-            pass
+            await asyncio.sleep(APART_S)
         for trial, seconds in enumerate(options.seconds):
             leader = await wait_until_ready(cluster, START_S)
             scene = Scene(cluster, leader, next(node for node in cluster.nodes if node is not leader), restart_signal)
@@ -165,7 +167,7 @@ async def _measure(
 
 async def _run(options: argparse.Namespace, folder: Path) -> None:
     pythons = {"this release": sys.executable} | ({"beside": options.beside} if options.beside else {})
-    cases, starting = [(trouble, label) for trouble in TROUBLES for label in pythons], asyncio.Lock()
+    cases, starting = [(trouble, label) for trouble in options.only for label in pythons], asyncio.Lock()
     async with asyncio.TaskGroup() as group:
         tasks = [
             group.create_task(_measure(pythons[label], trouble, folder / str(place), options, starting))
@@ -190,6 +192,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=_numbers, default="1,3,10,30", help="durations of each trouble (1,3,10,30)")
     parser.add_argument("--ages", type=_numbers, default="3,15,60", help="ages of the runs in seconds (3,15,60)")
     parser.add_argument("--beside", metavar="PYTHON", help="the interpreter of an environment with another release")
+    parser.add_argument("--only", nargs="+", choices=TROUBLES, default=list(TROUBLES), help="only these troubles")
     options = parser.parse_args()
     with temporary_folder() as folder:
         asyncio.run(_run(options, folder))
