@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from peercron.cli import members, options
 from peercron.core.apply.raft_configuration import configure
-from peercron.core.commands.members import DrainMember
+from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.errors import Refused
 from tests.cli.conftest import Shell
-from tests.core.builders import done, finished, only_run, put, started
+from tests.core.builders import done, finished, info, only_run, put, started
 
 
 @pytest.fixture
@@ -125,3 +126,19 @@ def test_drain_waits_until_the_runs_have_ended(cluster: Shell, monkeypatch: pyte
     result = cluster("member", "drain", "n1", "--wait")
     assert steps == []
     assert (result.exit_code == 0, "n1 has no active runs" in result.stdout) == (not undrained, not undrained)
+
+
+def test_confirm_down_finds_a_removed_member_by_its_name(cluster: Shell) -> None:
+    state = cluster.node.state
+    others = tuple(state.seats.values())
+    configure(state, Configuration((*others, Seat("id-gone", "gone", "gone:7400"))))
+    done(state, OpenSession(info("gone"), 1))
+    done(state, DrainMember("id-n1"))
+    put(state)
+    done(state, RunJob("default/job"))
+    done(state, replace(started(only_run(state)), lost_after_ms=30_000))
+    done(state, ExpireSession("id-gone", 1))
+    configure(state, Configuration(others))
+    assert ("id-gone" in state.seats, "id-gone" in state.members) == (False, True)
+    assert cluster.ok("member", "confirm-down", "gone") == "gone is confirmed down: 1 attempt lost\n"
+    assert cluster("member", "confirm-down", "gone").exit_code == 3
