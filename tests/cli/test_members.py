@@ -142,3 +142,13 @@ def test_confirm_down_finds_a_removed_member_by_its_name(cluster: Shell) -> None
     assert ("id-gone" in state.seats, "id-gone" in state.members) == (False, True)
     assert cluster.ok("member", "confirm-down", "gone") == "gone is confirmed down: 1 attempt lost\n"
     assert cluster("member", "confirm-down", "gone").exit_code == 3
+
+
+def test_confirm_down_finds_a_removed_member_whose_successor_has_no_session_yet(cluster: Shell) -> None:
+    state = cluster.node.state
+    put(state)
+    done(state, RunJob("default/job"))
+    done(state, replace(started(only_run(state)), lost_after_ms=60_000))
+    done(state, ExpireSession("id-n1", state.members["id-n1"].session))
+    configure(state, Configuration((Seat("new", "n1", "10.0.0.4:7400"),)))
+    assert cluster.ok("member", "confirm-down", "n1") == "n1 is confirmed down: 1 attempt lost\n"

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import secrets
+import shutil
 import signal
 from pathlib import Path
+
+import pytest
 
 from tests.system.processes import Cluster, Node, cluster_in, wait_for
 from tests.system.test_tokens import peercron
@@ -68,3 +71,22 @@ def test_confirm_down_moves_a_disconnected_attempt_and_is_audited(tmp_path: Path
         assert answer == f"{node.name} is confirmed down: 1 attempt lost\n"
         wait_for(lambda: "succeeded" in peercron(cluster, "run", "list", *ops), "the second attempt")
         assert "confirm_down" in peercron(cluster, "events", "--kind", "audit", *ops)
+
+
+@pytest.mark.slow
+def test_the_successor_of_a_node_with_a_disconnected_attempt_can_lead(tmp_path: Path) -> None:
+    with cluster_in(tmp_path) as cluster:
+        node = start_run(cluster, lost_after="1h")
+        node.kill()
+        cluster.remove_node(node)
+        wait_for(lambda: attempts(cluster)[0].get("disconnected"), "the end of the session")
+        cluster.request("DELETE", f"/v1/members/{node.name}")
+        shutil.rmtree(node.data_dir)
+        successor = cluster.add_node(name=node.name)
+        cluster.start()
+        wait_for(lambda: successor.request("POST", "/v1/leader:transfer", {"to": node.name})[0] == 200, "the transfer")
+        cluster.add_job({"name": "tick", "shell": "true", "every": "1s"})
+        wait_for(lambda: "succeeded" in [run["state"] for run in cluster.runs("tick")], "a slot")
+        assert successor.request("POST", f"/v1/members/{node.name}:confirm-down")[0] == 409
+        assert cluster.request("POST", f"/v1/members/{attempts(cluster)[0]['node']}:confirm-down")["lost"] == 1
+        assert attempts(cluster)[0]["node"] == node.name

@@ -28,7 +28,6 @@ from peercron.core.limits import (
 )
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.names import is_valid_name
-from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.reasons import coded
 
 
@@ -45,6 +44,7 @@ def open_session(state: ClusterState, command: OpenSession) -> Verdict:
     refused = _refusal(state, command, known)
     if refused is not None:
         return refused
+    _free_name(state, info)
     opened = Member(info, session, open=True, opened_ms=state.now_ms)
     # Open the new session first: this member may be the only one that can take over the runs of its old session.
     state.members[info.id] = opened
@@ -164,13 +164,31 @@ def _refusal(state: ClusterState, command: OpenSession, known: Member | None) ->
         if known.open:
             return refuse(state.index, Refusal.CONFLICT, "session_details", session, known.info.name)
         return refuse(state.index, Refusal.STALE_SESSION, "session_has_expired", session, known.info.name)
-    for other in state.members.values():
+    members = [member for member in state.members.values() if not _stays_for_attempts(state, member)]
+    for other in members:
         if other.info.name == info.name and other.info.id != info.id:
-            code = "member_name_disconnected" if disconnected_on(state, other.info.id) else "member_name_taken"
-            return refuse(state.index, Refusal.CONFLICT, code, info.name, other.info.id)
-    if known is None and len(state.members) >= MEMBERS_MAX:
+            return refuse(state.index, Refusal.CONFLICT, "member_name_taken", info.name, other.info.id)
+    if known is None and len(members) >= MEMBERS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_members", MEMBERS_MAX)
     return None
+
+
+def _stays_for_attempts(state: ClusterState, member: Member) -> bool:
+    """Return whether the member was removed, and has a row only because of its disconnected attempts.
+
+    Such a row must not keep a successor from opening its session: a leader without a session can propose nothing.
+    """
+    is_removed = bool(state.seats) and member.info.id not in state.seats
+    return is_removed and not member.open and member.info.id in state.live_attempts
+
+
+def _free_name(state: ClusterState, successor: MemberInfo) -> None:
+    """Rename the removed member that has the successor's name, so that `confirm-down` can tell their hosts apart."""
+    for member_id, member in state.members.items():
+        if member.info.name == successor.name and member_id != successor.id:
+            suffix = f"-removed-{state.index}"
+            name = successor.name[: NAME_LENGTH_MAX - len(suffix)] + suffix
+            state.members[member_id] = replace(member, info=replace(member.info, name=name))
 
 
 def _level_too_old(state: ClusterState, info: MemberInfo) -> str:

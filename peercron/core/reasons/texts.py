@@ -409,7 +409,6 @@ TEXTS: Final[dict[str, str]] = {
     "member_not_down": "{0} is online and has no disconnected attempt; if it has just gone down, try again in a few seconds",
     "attempt_not_started": "attempt {0} of run {1} has not started",
     "attempt_not_disconnected": "attempt {0} of run {1} is not disconnected from session {2}",
-    "member_name_disconnected": "{0} is the name of the removed member {1}, whose attempts may still run; if its host is off, run `peercron member confirm-down {0}`",
     "member_host_length": "place, machine: must have at most {0} characters each",
     "member_without_seat": "{0} ({1}) is not a member of this cluster",
     "other_data_dir": "{0} has a new data directory, but its id {1} belongs to the old one",

@@ -104,7 +104,9 @@ async def confirm_down(request: web.Request, _: NoQuery) -> api.ConfirmedDown:
     """
     word, state = request.match_info["name"], await fresh_state(request)
     removed = (id_ for id_, row in state.members.items() if word in (id_, row.info.name, row.info.address))
-    member = find_member(state, word) or next(removed, None)
+    member = find_member(state, word)
+    if member not in state.members:  # for example, a successor that has not opened its first session yet
+        member = next(removed, member)
     if member is None:
         raise _unknown_member(state, word)
     name = name_of(state, member)

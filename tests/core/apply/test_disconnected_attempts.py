@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.apply import apply
+from peercron.core.apply import apply, member_sessions
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
@@ -22,6 +22,7 @@ from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.disconnected_attempts import all_disconnected, is_disconnected, moves_at_ms
+from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.reasons import code_of
 from peercron.core.reconciler.attempts import Stop, decide
 from tests.core.builders import (
@@ -232,13 +233,21 @@ def test_a_delivery_lasts_until_the_expiry() -> None:
     assert (list(state.deliveries), states(state, run)) == ([run.delivery], ["started"])
 
 
-def test_a_successor_with_the_name_of_a_removed_member_is_told_what_it_waits_for() -> None:
-    state, _ = disconnected()
+def test_a_successor_gets_the_name_and_the_place_of_a_removed_member_at_once(monkeypatch) -> None:
+    """Without a session, the successor could do nothing as leader: no slot would start, and no attempt would expire."""
+    monkeypatch.setattr(member_sessions, "MEMBERS_MAX", 2)
+    state, run = disconnected()
     configure(state, Configuration((Seat("id-b", "b", "b:7400"), Seat("new", "a", "a:7400"))))
-    successor = OpenSession(info("a", id="new"), 1)
-    assert code_of(apply(state, successor, NOW).detail) == "member_name_disconnected"
+    done(state, OpenSession(replace(HOST, id="new"), 1, (key(run),)))
+    assert [name_of(state, id_) for id_ in ("new", "id-a")] == ["a", f"a-removed-{state.index}"]
+    assert [attempt.member for _, attempt in all_disconnected(state)] == ["id-a"]
     done(state, ConfirmDown("id-a"))
-    done(state, successor)
+    assert list(state.members) == ["id-b", "new"]
+
+
+def test_a_member_that_is_only_offline_keeps_its_name() -> None:
+    state, _ = disconnected()
+    assert code_of(apply(state, OpenSession(info("a", id="new"), 1), NOW).detail) == "member_name_taken"
 
 
 @pytest.mark.parametrize("returns", [True, False])
