@@ -109,6 +109,7 @@ async def authorize(request: web.Request, scope: Scope) -> None:
         # Catch up only for a write. A linearizable read catches up anyway, in its read barrier, and its token is
         # checked again after that.
         await _catch_up(request)
+    await catch_up_for_attempt(request)
     try:
         authorize_again(request)
     except Refused as refused:
@@ -122,6 +123,18 @@ async def authorize(request: web.Request, scope: Scope) -> None:
         if node.access().required and not node.access().tokens:
             raise NoLeader("this node has just started and does not know the access tokens yet") from None
         authorize_again(request)
+
+
+async def catch_up_for_attempt(request: web.Request) -> None:
+    """Let a node that has just started catch up before it judges the credential of a run. Raises NoLeader.
+
+    The attempt may have outlived the node's last process, and be missing from the state so far. A refusal would make
+    its job fail. A read of an attempt that runs here needs no state, so that slices can read without a leader.
+    """
+    if request.app[TOKEN_SYNC].caught_up or (attempt := parse_run_credential(bearer_token(request))) is None:
+        return
+    if request.method not in SAFE_METHODS or not node_of(request).runs_here(*attempt):
+        await _catch_up(request)
 
 
 async def _catch_up(request: web.Request) -> None:

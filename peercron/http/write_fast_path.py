@@ -18,6 +18,7 @@ from aiohttp import web
 from aiohttp.web_urldispatcher import UrlMappingMatchInfo
 
 from peercron.api import locks, shared_state
+from peercron.api.credentials import parse_run_credential
 from peercron.api.endpoint import JSON
 from peercron.api.field_types import NAME
 from peercron.api.frames import PREFER_ACCEPTED, RequestFrame, ResponseFrame
@@ -27,7 +28,7 @@ from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import Scope
 from peercron.errors import Refused
-from peercron.http.auth import CALLER, REQUIRED_SCOPE, TOKEN_SYNC, authorize_again, caller_of
+from peercron.http.auth import CALLER, REQUIRED_SCOPE, TOKEN_SYNC, authorize_again, bearer_token, caller_of
 from peercron.http.commit import IDEMPOTENCY_KEY_MAX, digest_of_request
 from peercron.http.errors import handle_errors
 from peercron.http.interfaces import CLOCK, node_of
@@ -109,9 +110,12 @@ def acquire_route(app: web.Application) -> web.AbstractRoute:
 def may_write(connection: web.Request) -> bool:
     """Return whether this connection may write data.
 
-    The answer is False as long as this node does not yet know whether the cluster has access tokens.
+    The answer is False as long as this node does not yet know whether the cluster has access tokens, or may not know
+    the attempt that writes; see `auth.catch_up_for_attempt`.
     """
-    if not (connection.app[TOKEN_SYNC].caught_up or node_of(connection).access().required):
+    if not connection.app[TOKEN_SYNC].caught_up and (
+        not node_of(connection).access().required or parse_run_credential(bearer_token(connection))
+    ):
         return False
     try:
         authorize_again(connection)

@@ -9,15 +9,25 @@ import json
 import re
 from pathlib import Path
 from typing import Any
+from unittest.mock import MagicMock
 
 import pytest
+from aiohttp.test_utils import make_mocked_request
 
 from peercron.api.credentials import ROOT_MS, digest_of, fresh_token, root_credential, run_credential
+from peercron.clock import ManualClock
+from peercron.core.commands.runs import RunJob
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.tokens import CreateToken, RevokeToken
+from peercron.core.model.policies import Mode
 from peercron.core.model.tokens import KnownTokens, Scope, Token, allowed
+from peercron.core.model.triggers import ManualTrigger
 from peercron.errors import NoLeader
 from peercron.http.app import ROUTES
+from peercron.http.auth import TOKEN_SYNC, TokenSync
+from peercron.http.interfaces import CLOCK, NODE
+from peercron.http.write_fast_path import may_write
+from tests.core.builders import done, only_run, place, put
 from tests.http.conftest import NOW_MS, Answer, Site, StartSite
 from tests.http.openapi_check import DOCUMENT
 
@@ -335,6 +345,39 @@ async def test_the_credential_of_a_run_ends_with_its_attempt(site: Site) -> None
     answer = await site.get(STATE, **own)
     assert code(answer) == (401, "stale_token")
     assert "has ended, so its credential is no longer valid" in answer.json["detail"]
+
+
+@pytest.mark.parametrize("call", ["read", "lock", "checkpoint"])
+async def test_a_restarted_node_catches_up_before_it_judges_the_credential_of_a_run(site: Site, call: str) -> None:
+    """The attempt is a shard that calls with the id of its parent run, as with `losers = "skip"`."""
+    await create_token(site)
+    state, node = site.node.state, site.node
+    put(state, mode=Mode.PARALLEL, trigger=ManualTrigger())
+    done(state, RunJob("default/job"))
+    place(state)
+    parent = only_run(state).id
+    ((shard, token),) = state.live_attempts["id-n1"].items()
+    own = with_token(run_credential(node.credential_key, node.settings.cluster, shard, token))
+    asked = {
+        "read": ("GET", "/v1/locks", None),
+        "lock": ("POST", "/v1/locks/default/l:acquire", {"owner": "n1/1/x", "run": parent, "attempt": token}),
+        "checkpoint": ("POST", f"/v1/runs/{parent.replace('/', '%2F')}:checkpoint", {"token": token, "data": 1}),
+    }[call]
+    runs, state.runs, node.has_leader = state.runs, {}, False
+    assert code(await site.ask(*asked, **own)) == (503, "no_leader")
+    state.runs, node.has_leader = runs, True
+    assert (await site.ask(*asked, **own)).status == 200
+
+
+async def test_a_run_writes_on_the_fast_path_only_after_its_node_has_caught_up(site: Site) -> None:
+    await create_token(site)
+    site.node.running.append(("7/1", 3))
+    own = with_token(run_credential(site.node.credential_key, site.node.settings.cluster, "7/1", 3))
+    app = {NODE: site.node, CLOCK: ManualClock(), TOKEN_SYNC: TokenSync()}
+    connection = make_mocked_request("GET", "/", **own, app=MagicMock(__getitem__=lambda _, key: app[key]))
+    assert not may_write(connection)
+    app[TOKEN_SYNC].caught_up = True
+    assert may_write(connection)
 
 
 async def test_a_run_in_mode_slice_is_known_at_its_own_node(site: Site) -> None:

@@ -23,7 +23,7 @@ from peercron.core.queries.incoming_payloads import payload_of
 from peercron.core.views import json_rows
 from peercron.core.views.history import run_of_row
 from peercron.errors import ConfigError, Problem, Refused, RunNotFound
-from peercron.http.auth import authenticate_attempt
+from peercron.http.auth import authenticate_attempt, catch_up_for_attempt
 from peercron.http.body_fields import read_fields
 from peercron.http.commit import commit
 from peercron.http.endpoints import serves, serves_response
@@ -171,6 +171,7 @@ async def checkpoint(request: web.Request, _: NoQuery) -> api.CheckpointTaken:
     token = as_integer(body.get("token"))
     if "data" not in body or type(token) is not int:
         raise ConfigError([Problem("", "must be an object with `token` (a whole number) and `data` (any JSON)")])
+    await catch_up_for_attempt(request)
     run_id = authenticate_attempt(request, request.match_info["id"], token)
     done = await commit(request, Checkpoint(run_id, token, msgspec.json.encode(body["data"])))
     return {"run": run_id, "token": int(done.value or 0)}
