@@ -249,7 +249,7 @@ class Reconciler:
         if self.stopping and self._give_back(instruction):
             return
         match instruction:
-            case Start() | ReportStart() if self.stopping or self._clock.monotonic() >= self._may_start_until_s:
+            case Start() | ReportStart() if self._must_wait(instruction):
                 # Start nothing now, and check again after the next turn. The attempt starts once the lease is renewed.
                 # If the node stops or its session expires first, another node gets the run.
                 self._seen_index = -1
@@ -278,6 +278,13 @@ class Reconciler:
                     now_ms = self._machine.state.now_ms
                     end = AttemptFinished(run_id, token, AttemptState.CANCELLED, now_ms, reason=reason)
                     self._background(self._report_once(end), instruction)
+
+    def _must_wait(self, start: Start | ReportStart) -> bool:
+        if self.stopping or self._clock.monotonic() >= self._may_start_until_s:
+            return True
+        # After a wrong `confirm-down`, an attempt that the cluster has given up may still be ending here.
+        run = start.run if isinstance(start, Start) else self._machine.state.runs[start.run_id]
+        return any((run.id, earlier.token) in self._supervisor.running for earlier in run.attempts[:-1])
 
     def _give_back(self, instruction: Instruction) -> bool:
         """Report an attempt as lost instead of starting it, so that its run need not wait until this node has stopped.

@@ -13,6 +13,7 @@ from peercron.clock import ManualClock
 from peercron.core.apply import apply
 from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands import Command
+from peercron.core.commands.members import OpenSession
 from peercron.core.commands.runs import AttemptFinished, AttemptReady, AttemptStarted, CancelRun, Contend
 from peercron.core.feature_level import level_of
 from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_UNSTARTED_MAX
@@ -428,3 +429,18 @@ async def test_an_end_is_reported_again_if_the_session_has_just_ended(monkeypatc
     assert await settled(stage) == [AttemptFinished, AttemptFinished]
     stage.reconciler.after_turn(1)
     assert (stage.reconciler.held, stage.forgotten) == ((), [key])
+
+
+async def test_an_attempt_waits_until_the_one_before_it_is_dead_on_this_node() -> None:
+    """After a wrong `confirm-down`, the returning node has both the lost attempt and the next one."""
+    stage = Stage(1)
+    (first,) = stage.running
+    stage.reconciler.inherit()
+    stage.reconciler.extend_lease(1, 0)
+    apply(stage.state, OpenSession(stage.state.members["id-a"].info, 2), NOW + 2_000)
+    (second,) = stage.state.live_attempts["id-a"].items()
+    stage.reconciler.after_turn(2)
+    assert (second[0], [order[:2] for order in stage.stopped], stage.launched) == (first[0], [first], [])
+    del stage.running[first]
+    stage.reconciler.after_turn(2)
+    assert stage.launched == [second]
