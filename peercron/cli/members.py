@@ -168,7 +168,7 @@ def undrain(name: str) -> None:
 @yes_option
 @common()
 def confirm_down(name: str, yes: bool) -> None:
-    """Confirm that the host of a member is off, so that its disconnected attempts move at once.
+    """Confirm that a member's host is off. Its disconnected attempts then move at once.
 
     Make sure first: a host that is only cut off still runs them. Each run is then alive twice, and each of its locks
     has two holders. Refused while the member's session is open.

@@ -17,6 +17,8 @@ from tests.system.processes import Cluster, wait_for
 RAW = {"job logs", "run logs", "run payload", "state get", "completion"}
 #: Commands that run until they are stopped, or that talk to a person.
 INTERACTIVE = {"node", "demo", "job edit"}
+#: Commands that a cluster of one node refuses. `test_stop_and_confirm_down.py` checks their JSON.
+NEED_A_LOST_NODE = {"member confirm-down"}
 #: Commands that print one line of JSON for each item of a stream.
 STREAMS = {"events", "state watch"}
 
@@ -167,7 +169,7 @@ def command_of(line):
 
 
 def test_each_command_is_in_the_script_or_an_exception():
-    assert {command_of(line) for line in SCRIPT} == set(commands_in(cli)) - RAW - INTERACTIVE
+    assert {command_of(line) for line in SCRIPT} == set(commands_in(cli)) - RAW - INTERACTIVE - NEED_A_LOST_NODE
 
 
 def test_each_command_prints_json(tmp_path, monkeypatch):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import secrets
 import shutil
 import signal
@@ -69,6 +70,8 @@ def test_confirm_down_moves_a_disconnected_attempt_and_is_audited(tmp_path: Path
         ops = "--token-file", str(tmp_path / "token")
         answer = peercron(cluster, "member", "confirm-down", node.name, *ops)
         assert answer == f"{node.name} is confirmed down: 1 attempt lost\n"
+        again = json.loads(peercron(cluster, "member", "confirm-down", node.name, "-o", "json", *ops))
+        assert (again["name"], again["lost"]) == (node.name, 0)
         wait_for(lambda: "succeeded" in peercron(cluster, "run", "list", *ops), "the second attempt")
         assert "confirm_down" in peercron(cluster, "events", "--kind", "audit", *ops)
 

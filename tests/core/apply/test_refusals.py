@@ -221,7 +221,7 @@ REFUSALS: list[tuple[Command, str, str]] = [
     (
         OpenSession(info("x", level=2), 1),
         "unsupported",
-        '["member_outgrown","x","",2,3,["list",["member_runs","a",""],["member_runs","b",""]]]',
+        '["member_outgrown","x","",2,4,["list",["member_runs","a",""],["member_runs","b",""]]]',
     ),
     (OpenSession(info("x", runs_max=0), 1), "invalid", '["runs_max_range",1,8192,0]'),
     (OpenSession(info("a", dc="x"), 1), "conflict", '["session_details",1,"a"]'),

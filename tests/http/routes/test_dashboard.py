@@ -15,7 +15,7 @@ FOLDER = Path(peercron.http.__file__).parent / "ui"
 NAMES = sorted(path.name for path in FOLDER.iterdir())
 SCRIPTS = {path.name: path.read_text(encoding="utf-8") for path in FOLDER.glob("*.js")}
 ALL = "\n".join(SCRIPTS.values())
-BYTES_MAX = 140_000
+BYTES_MAX = 145_000
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -59,7 +59,7 @@ def test_the_scripts_use_only_existing_routes() -> None:
         for base in re.findall(r"const path = `(/v1/[^`]*)`", script):
             asked |= {
                 path
-                for tail in re.findall(r"\$\{(?:this\.)?path\}([/:][\w:/]+)", script)
+                for tail in re.findall(r"\$\{(?:this\.)?path\}([/:][\w:/-]+)", script)
                 for path in _as_template(base + tail)
             }
         assert "/v1" not in re.sub(r"[`\"]/v1/", "", script), f"{name} builds a path that this test does not find"

@@ -7,6 +7,7 @@ from peercron.core.commands.cluster_pause import ResumeCluster
 from peercron.core.commands.jobs import PauseJob
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.runs import RunJob
+from peercron.core.feature_level import LEVEL
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.triggers import ManualTrigger
@@ -30,7 +31,7 @@ def old_cluster() -> ClusterState:
 def upgrade(state: ClusterState) -> None:
     for name in ("a", "b", "c"):
         done(state, OpenSession(info(name), state.members[f"id-{name}"].session + 1))
-    assert state.level == 3
+    assert state.level == LEVEL >= 3
     done(state, ResumeCluster(), NOW + HOUR)  # moves the time on, so that lost attempts are retried at once
 
 
@@ -97,7 +98,7 @@ def test_runs_after_the_upgrade_form_a_flow_that_ignores_older_runs() -> None:
 
 
 def test_a_new_cluster_has_the_feature_level_of_flows() -> None:
-    assert cluster("a").level == 3
+    assert cluster("a").level == LEVEL >= 3
 
 
 def test_a_job_that_waited_for_two_old_runs_begins_a_flow_for_its_later_steps() -> None:
