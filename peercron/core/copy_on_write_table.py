@@ -40,65 +40,61 @@ class Table(dict[K, V]):
         if self._views is None:
             self._views = WeakSet()
         self._views.add(view)
+        self.__class__ = _ViewedTable
         return view
 
-    def _save(self, key: K) -> None:
-        """Save the current row of `key` in all snapshots. Call this before the row changes."""
-        views = self._views
-        if not views:
-            self._views = None
-            return
-        row = self.get(key, _ABSENT)
-        for view in views:
-            view.save(key, row)
+    def __deepcopy__(self, memo: dict[int, Any]) -> Table[K, V]:
+        return Table({deepcopy(key, memo): deepcopy(value, memo) for key, value in self.items()})
 
-    def _save_all(self) -> None:
-        for key in list(self):
-            self._save(key)
+
+class _ViewedTable(Table[K, V]):
+    """The class of a Table while it has snapshots. At all other times, a write is as fast as that of a plain dict."""
+
+    __slots__ = ()
+
+    def _save(self, *keys: K) -> None:
+        """Save the current rows of these keys in all snapshots. Call this before the rows change."""
+        if not self._views:
+            self._views = None
+            self.__class__ = Table  # type: ignore[assignment]
+            return
+        for view in self._views:
+            for key in keys:
+                view.save(key, self.get(key, _ABSENT))
+
+    # `super()` would fail in the methods below, because `_save` may have changed the class.
 
     def __setitem__(self, key: K, value: V) -> None:
-        if self._views is not None:
-            self._save(key)
-        super().__setitem__(key, value)
+        self._save(key)
+        dict.__setitem__(self, key, value)
 
     def __delitem__(self, key: K) -> None:
-        if self._views is not None:
-            self._save(key)
-        super().__delitem__(key)
+        self._save(key)
+        dict.__delitem__(self, key)
 
     def pop(self, key: K, *default: Any) -> Any:
-        if self._views is not None:
-            self._save(key)
-        return super().pop(key, *default)
+        self._save(key)
+        return dict.pop(self, key, *default)
 
     def popitem(self) -> tuple[K, V]:
-        if self._views is not None:
-            self._save_all()
-        return super().popitem()
+        self._save(*self)
+        return dict.popitem(self)
 
     def clear(self) -> None:
-        if self._views is not None:
-            self._save_all()
-        super().clear()
+        self._save(*self)
+        dict.clear(self)
 
     def setdefault(self, key: K, default: Any = None) -> Any:
-        if self._views is not None:
-            self._save(key)
-        return super().setdefault(key, default)
+        self._save(key)
+        return dict.setdefault(self, key, default)
 
     def update(self, *rows: Any, **more: Any) -> None:
-        if self._views is None:
-            super().update(*rows, **more)
-        else:
-            for key, value in dict(*rows, **more).items():
-                self[key] = value
+        for key, value in dict(*rows, **more).items():
+            self[key] = value
 
     def __ior__(self, rows: Any) -> Table[K, V]:  # type: ignore[override,misc]
         self.update(rows)
         return self
-
-    def __deepcopy__(self, memo: dict[int, Any]) -> Table[K, V]:
-        return Table({deepcopy(key, memo): deepcopy(value, memo) for key, value in self.items()})
 
 
 class View(Generic[K, V]):

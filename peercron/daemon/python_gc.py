@@ -15,8 +15,9 @@ from typing import Final
 
 from peercron.clock import thread_seconds
 
-#: Arguments of `gc.set_threshold`. They limit a collection of the younger generations to a few milliseconds.
-THRESHOLDS: Final = (5_000, 10, 2)
+#: Arguments of `gc.set_threshold`. They limit a collection of the younger generations to a few milliseconds, and a
+#: full collection to about 60,000 new objects.
+THRESHOLDS: Final = (5_000, 4, 1)
 #: If a full collection takes longer than this, it has scanned many long-lived objects, so they are frozen afterwards.
 SLOW_S: Final = 0.004
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from io import BytesIO
+from collections.abc import AsyncIterator
 
 from aiohttp import web
 
@@ -38,7 +38,7 @@ from peercron.http.routes.metrics import METRICS_REGISTRY, MetricsRegistry, coun
 from peercron.http.routes.openapi import OPENAPI, OpenApiContent
 from peercron.http.routes.snapshots import IN_PROGRESS
 from peercron.http.routes.websocket_requests import FRAME_CONNECTIONS, stop_frame_connections
-from peercron.http.subrequests import check_inner_request
+from peercron.http.subrequests import InnerRequest, check_inner_request
 from peercron.net.acceptor import Acceptor
 from peercron.net.address import split_address
 from peercron.net.tls.certificates import NodeCertificates
@@ -52,6 +52,7 @@ BODY_BYTES_MAX = 1024 * 1024
 COMPRESSED_BYTES_MIN = 4 * 1024
 #: A response to a GET request is written to its connection in chunks from this size on.
 CHUNKED_BYTES_MIN = 4 * 1024 * 1024
+CHUNK_BYTES = 256 * 1024
 #: Maximum length of a request line. It is generous, so that a URL with an overlong name (of a job, for example) usually
 #: still reaches its handler, which can then give a precise error message.
 LINE_BYTES_MAX = 32 * 1024
@@ -121,7 +122,8 @@ def _checked(route: Route) -> Handler:
         response = await route.handler(request)
         if route.endpoint.method == "GET" and isinstance(response, web.Response):
             _compress(request, response)
-            await _send_in_chunks(response)
+            if not isinstance(request, InnerRequest):  # its body becomes a part of another response
+                _send_in_chunks(response)
         return response
 
     return handle
@@ -129,16 +131,23 @@ def _checked(route: Route) -> Handler:
 
 def _compress(request: web.Request, response: web.Response) -> None:
     """Compress a long JSON response, if the client accepts compression."""
-    is_long = isinstance(response.body, bytes) and len(response.body) >= COMPRESSED_BYTES_MIN
+    is_long = isinstance(response.body, bytes | bytearray) and len(response.body) >= COMPRESSED_BYTES_MIN
     if is_long and response.content_type == "application/json":
         response.enable_compression()
 
 
-async def _send_in_chunks(response: web.Response) -> None:
+def _send_in_chunks(response: web.Response) -> None:
     """Send a very long body in chunks. Otherwise it is copied into the buffer of the connection all at once."""
-    if isinstance(response.body, bytes) and len(response.body) >= CHUNKED_BYTES_MIN:
-        await asyncio.sleep(0)  # the encoder has just copied the body in this turn, and aiohttp copies it again
-        response.body = BytesIO(response.body)
+    body = response.body
+    if isinstance(body, bytes | bytearray) and len(body) >= CHUNKED_BYTES_MIN:
+        response.headers["Content-Length"] = str(len(body))
+        response.body = _chunks(memoryview(body))
+
+
+async def _chunks(body: memoryview) -> AsyncIterator[memoryview]:
+    for start in range(0, len(body), CHUNK_BYTES):
+        yield body[start : start + CHUNK_BYTES]
+        await asyncio.sleep(0)
 
 
 class Server:

@@ -69,7 +69,9 @@ def json_response(body: Any, *, status: int = 200, headers: dict[str, str] | Non
     return encoded_response(msgspec.json.encode(body), status=status, headers=headers)
 
 
-def encoded_response(body: bytes, *, status: int = 200, headers: dict[str, str] | None = None) -> web.Response:
+def encoded_response(
+    body: bytes | bytearray, *, status: int = 200, headers: dict[str, str] | None = None
+) -> web.Response:
     return web.Response(
         body=body, status=status, content_type="application/json", headers=headers, zlib_executor_size=THREAD_BYTES
     )
@@ -104,12 +106,25 @@ def cacheable_response(request: web.Request, body: bytes, etag: str, content_typ
 
 async def encoded_list(rows: Iterable[Row]) -> list[Row]:
     """Encode rows for a response, and let other tasks run in between. The result can only be put into a response."""
-    array = bytearray(b"[")
+    return cast("list[Row]", msgspec.Raw(memoryview(await _with_array(bytearray(), rows))))
+
+
+async def long_list_response(head: dict[str, Any], key: str, rows: Iterable[Any]) -> web.Response:
+    """Return the JSON object `head` with the rows as its last field. Unlike `encoded_list`, this copies no row."""
+    body = await _with_array(bytearray(msgspec.json.encode(head | {key: []}).removesuffix(b"[]}")), rows)
+    body += b"}"
+    return encoded_response(body)
+
+
+async def _with_array(text: bytearray, rows: Iterable[Any]) -> bytearray:
+    """Append the rows to the text as a JSON array, and return the text."""
+    text += b"["
+    empty = len(text)
     async for row in iterate_cooperatively(rows):
-        array += msgspec.json.encode(row)
-        array += b","
-    array[max(1, len(array) - 1) :] = b"]"  # replaces the last comma
-    return cast("list[Row]", msgspec.Raw(memoryview(array)))
+        text += msgspec.json.encode(row)
+        text += b","
+    text[max(empty, len(text) - 1) :] = b"]"  # replaces the last comma
+    return text
 
 
 async def blocking_response(

@@ -30,6 +30,7 @@ from peercron.node.cluster_clock import ClusterClock
 from peercron.node.cluster_status import SEND_EVERY_S, ClusterStatus, two_voters_warning
 from peercron.node.data_dir import RETIRED
 from peercron.node.first_token import first_token
+from peercron.node.gradual_release import release_gradually
 from peercron.node.health_checks import HealthReporter
 from peercron.node.history_writer import History
 from peercron.node.injected_dependencies import NodeDependencies
@@ -96,7 +97,7 @@ class Node:
             settings.first_token, identity, self._data_dir, self.credential_key, self.clock.wall_ms()
         )
         self.member_id = identity.member
-        self.machine = StateMachine(self.member_id)
+        self.machine = StateMachine(self.member_id, release_gradually)
         replica = open_replica(dependencies, identity, self.machine)
         self._place, self._hardware = self._data_dir.place(), self._data_dir.machine()
         self._was_moved = self._data_dir.was_moved()

@@ -17,6 +17,7 @@ from peercron.core.apply.audit import change_of
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
+from peercron.core.feature_level import level_of_named_field
 from peercron.core.views.disconnected_attempts import member_notes
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused, SnapshotDamaged
 from peercron.node.commit import TIMEOUT_S, log_change
@@ -27,9 +28,8 @@ from peercron.wire.snapshot_parts_reader import snapshot_check
 
 log = logging.getLogger(__name__)
 
-#: How many parts of the snapshot are proposed at the same time. Each part blocks the event loop of every member for a
-#: few milliseconds.
-PARTS_AT_ONCE: Final = 2
+#: How many runs one command cancels. Each command blocks the event loop of every member until it is applied.
+RUNS_ENDED_AT_ONCE: Final = 200
 #: How long a command is retried if the cluster does not answer.
 RETRY_S: Final = 30.0
 #: Pause between two tries of a command.
@@ -97,7 +97,8 @@ async def restore_snapshot(node: NodePort, upload: SnapshotUpload, *, force: boo
     await _propose_with_retries(node, BeginRestore(restore_id, len(parts), size, force, upload.level))
     log.info("restore_begun", extra={"restore": restore_id[:12], "parts": len(parts), "bytes": size})
     try:
-        await _stage(node, restore_id, parts)
+        for number, part in enumerate(parts):  # one at a time, so that a member reads only one part in a turn
+            await _propose_with_retries(node, StageSnapshot(restore_id, number, part))
         if force:
             await _end_runs(node, restore_id)
         done = await _adopt(node, AdoptSnapshot(restore_id, len(parts), upload.digest, force), by)
@@ -108,20 +109,14 @@ async def restore_snapshot(node: NodePort, upload: SnapshotUpload, *, force: boo
     return done
 
 
-async def _stage(node: NodePort, restore_id: str, parts: tuple[bytes, ...]) -> None:
-    for first in range(0, len(parts), PARTS_AT_ONCE):
-        group = enumerate(parts[first : first + PARTS_AT_ONCE], first)
-        proposals = [_propose_with_retries(node, StageSnapshot(restore_id, number, part)) for number, part in group]
-        for result in await asyncio.gather(*proposals, return_exceptions=True):
-            if isinstance(result, BaseException):
-                raise result
-
-
 async def _end_runs(node: NodePort, restore_id: str) -> None:
     """End all live attempts, and wait until they have ended.
 
     The snapshot may contain a run that is live now. Unless its attempt ends first, the work would be done twice.
     """
+    if node.state.level >= level_of_named_field(EndRuns, "most"):
+        for _ in range(len(node.state.runs) // RUNS_ENDED_AT_ONCE):
+            await _propose_with_retries(node, EndRuns(restore_id, RUNS_ENDED_AT_ONCE))
     await _propose_with_retries(node, EndRuns(restore_id))
     try:
         async with asyncio.timeout(END_RUNS_S):

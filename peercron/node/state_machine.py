@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
 
 from peercron.core import feature_level
 from peercron.core.apply import apply_proposal
@@ -17,6 +18,7 @@ from peercron.core.model.event_statistics import Statistics
 from peercron.core.model.members import Configuration
 from peercron.core.reasons import words
 from peercron.errors import SnapshotTooNew, TooOld
+from peercron.node.gradual_release import replaceable_tables
 from peercron.wire import snapshot
 from peercron.wire.codec import UnknownRow, unpack_proposal
 from peercron.wire.snapshot_parts_reader import Staging
@@ -32,10 +34,11 @@ class StateMachine:
 
     Args:
         me: this member's id. The verdicts on this member's proposals are collected in `verdicts`.
+        release: gets the tables that a restore has replaced, to free them.
     """
 
-    def __init__(self, me: str) -> None:
-        self._me = me
+    def __init__(self, me: str, release: Callable[[list[Any]], None] = list.clear) -> None:
+        self._me, self._release = me, release
         self.state = ClusterState(event_log=EventLog(0))
         self._staging = Staging()
         self._tally = Statistics()
@@ -131,10 +134,12 @@ class StateMachine:
             # Members with a newer version can restore this snapshot. This member cannot, so it must stop: otherwise its
             # state would differ from theirs.
             raise self.too_old(f"entry {index} of the log restores a snapshot: {error}", state) from None
+        before = replaceable_tables(state)
         verdict = apply_proposal(state, proposal, now_ms)
         state.staged_state = None
         if state.generation != generation:
             self.generation += 1
+            self._release(before)
         return verdict
 
     def _log_internal_error(self, index: int, command: Command) -> None:

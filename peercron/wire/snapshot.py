@@ -8,6 +8,7 @@ share them with the live state, and blocks can be written while the state change
 from __future__ import annotations
 
 import dataclasses
+import gc
 import struct
 import typing
 from collections.abc import Iterable, Iterator
@@ -46,7 +47,13 @@ def freeze(state: ClusterState) -> dict[str, Any]:
 
     Small tables are copied. For large ones, this returns a view (see `core.copy_on_write_table`).
     """
-    return {name: _copy(annotation, getattr(state, name)) for name, annotation in _fields()}
+    was_enabled = gc.isenabled()
+    gc.disable()  # otherwise the collector scans the copies of many small tables once for each generation
+    try:
+        return {name: _copy(annotation, getattr(state, name)) for name, annotation in _fields()}
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 def blocks(frozen: dict[str, Any]) -> Iterator[bytes]:
@@ -178,7 +185,7 @@ def _copy(annotation: Any, value: Any) -> Any:
     if not isinstance(value, dict):
         return value
     if typing.get_origin(typing.get_args(annotation)[1]) is dict:
-        return {key: _view(inner) for key, inner in value.items()}
+        return {key: inner.copy() if len(inner) <= COPIED_ROWS_MAX else _view(inner) for key, inner in value.items()}
     return _view(value)
 
 

@@ -71,7 +71,7 @@ def test_the_table_forgets_a_dropped_snapshot() -> None:
     table.snapshot()
     gc.collect()
     table[1] = "b"
-    assert table._views is None
+    assert (table._views, type(table)) == (None, Table)
 
 
 def test_a_copy_has_no_snapshots() -> None:

@@ -22,18 +22,20 @@ import pytest
 from peercron.api.credentials import run_credential
 from peercron.background.problem_watcher import ProblemWatcher
 from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.limits import JOBS_PER_FILE_MAX, LEDGER_KEPT_PER_JOB
 from peercron.core.queries.history_rows import known_rows
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.http.routes.metrics import METRICS_REGISTRY
+from peercron.node.gradual_release import release_gradually, replaceable_tables
 from peercron.wire.snapshot_parts_reader import Staging
 from tests.core.builders import info, only_run
 from tests.http.conftest import NOW_MS, Site
 from tests.http.large_state import Size, add_live_runs, fill
 
 TURN_MS_MAX = 100
-#: These requests exceed the limit at the full size, because each ends in one atomic command. It creates or deletes
-#: about 20,000 jobs, or replaces the whole state.
+#: These requests can exceed the limit at the full size. One atomic command creates or deletes about 20,000 jobs. The
+#: longest step of a restore is near the limit.
 ATOMIC = {"POST /v1/apply", "POST /v1/apply?prune=1", "PUT /v1/snapshot?force=1"}
 
 
@@ -273,7 +275,7 @@ async def administer(walk: Walk) -> None:
 
 
 def act_like_a_node(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let the fake node ask its history in a thread, apply each command in its own turn, and read staged parts."""
+    """Let the fake node ask its history in a thread, apply each command in its own turn, and restore in steps."""
     node, file, propose = site.node, site.node.history.file, site.node.propose
     staging = Staging()
     file.open()
@@ -283,7 +285,9 @@ def act_like_a_node(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def propose_in_own_turn(*arguments: Any, **more: Any) -> Any:
         await asyncio.sleep(0)
+        before = replaceable_tables(node.state) if isinstance(arguments[0], AdoptSnapshot) else []
         done = await propose(*arguments, **more)
+        release_gradually(before)
         staging.read_on(node.state)
         await asyncio.sleep(0)
         return done

@@ -76,6 +76,17 @@ def test_all_members_adopt_the_same_state() -> None:
     assert all(machine.state.staged_state is None for machine in members.machines.values())
 
 
+def test_the_replaced_tables_are_handed_over_to_be_freed() -> None:
+    members, released = Members("a"), []
+    other = members.machines["b"] = StateMachine("b", released.extend)
+    other.restore(members.machines["a"].snapshot_blocks())
+    jobs = other.state.jobs
+    for command in commands(parts_of(large_state())):
+        assert not released
+        members.done(command)
+    assert any(table is jobs for table in released)
+
+
 def test_a_member_restored_during_a_restore_can_finish_it() -> None:
     old, members = large_state(), Members("a", "b")
     sequence = list(commands(parts_of(old)))

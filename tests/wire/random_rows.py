@@ -287,4 +287,5 @@ COMMANDS: tuple[commands.Command, ...] = (
     ExpireAttempt("12/2000", 77, 7),
     SuspectSession("h:7400", 8, True),
     PutJob(dataclasses.replace(CALL, lost_after_ms=0)),
+    EndRuns("ab12", 200),
 )

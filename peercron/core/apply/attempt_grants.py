@@ -35,7 +35,10 @@ def held_up(state: ClusterState, job: Job, run: Run) -> str:
     other HURDLES apply only to its shards.
     """
     hurdles = (start_delay,) if is_shared(job, run) else HURDLES
-    return next(filter(None, (hurdle(state, job, run) for hurdle in hurdles)), "")
+    for hurdle in hurdles:
+        if reason := hurdle(state, job, run):
+            return reason
+    return ""
 
 
 def is_shared(job: Job, run: Run) -> bool:

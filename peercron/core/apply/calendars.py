@@ -38,8 +38,8 @@ def delete_calendar(state: ClusterState, command: DeleteCalendar) -> Verdict:
     name = command.name
     if name not in state.calendars:
         return refuse(state.index, Refusal.NOT_FOUND, "no_calendar", name)
-    rows = ((job.key, job.definition) for job in state.jobs.values())
-    user = next((key for key, row in rows if name in (*row.include, *row.exclude)), None)
+    rows = (job.definition for job in state.jobs.values())
+    user = next((row.key for row in rows if name in row.include or name in row.exclude), None)
     if user is not None:
         return refuse(state.index, Refusal.CONFLICT, "calendar_in_use", user, name)
     del state.calendars[name]

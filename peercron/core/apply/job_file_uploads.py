@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from peercron.core.apply.declaration import applies
-from peercron.core.apply.jobs import apply_checked_jobs, refusal_of_file
+from peercron.core.apply.jobs import apply_file
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, StageJobs
@@ -54,8 +54,7 @@ def adopt_jobs(state: ClusterState, command: AdoptJobs) -> Verdict:
         command.prune_owner,
         paused=tuple(pair for part in in_order for pair in part.paused),
     )
-    refused = refusal_of_file(state, whole, checked=True)
-    if refused is not None:
-        return refused
-    del state.staged_files[command.file_id]
-    return apply_checked_jobs(state, whole)
+    verdict = apply_file(state, whole, checked=True)
+    if isinstance(verdict, Done):
+        del state.staged_files[command.file_id]
+    return verdict

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import replace
+from collections.abc import Iterable, Iterator
 
 from peercron.core.apply import ledger, placement_history
 from peercron.core.apply.alerts.problems import forget_problems
@@ -31,6 +30,7 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import AtTrigger, Trigger
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import coded
+from peercron.core.struct_rows import replace
 from peercron.core.validation.jobs import flaw
 
 
@@ -52,7 +52,7 @@ def put_job(state: ClusterState, command: PutJob) -> Verdict:
     no_room = too_many_listeners(state, (definition,))
     if no_room:
         return Refused(state.index, Refusal.LIMIT, no_room)
-    job = _put(state, definition, uid=f"{state.index:x}")
+    job = _put(state, present, definition, uid=f"{state.index:x}")
     if command.paused is not None:
         _set_paused(state, job, command.paused)
     return Done(state.index, job.revision)
@@ -63,21 +63,24 @@ def apply_jobs(state: ClusterState, command: ApplyJobs) -> Verdict:
     """Apply all definitions of a file, or refuse the whole file. Returns how many jobs were created, changed or
     deleted.
     """
-    refused = refusal_of_file(state, command)
-    return refused if refused is not None else apply_checked_jobs(state, command)
+    return apply_file(state, command)
 
 
-def apply_checked_jobs(state: ClusterState, command: ApplyJobs) -> Verdict:
-    """Apply all definitions of a file. The caller must have checked the file with `refusal_of_file`."""
-    wanted, pruned = _requested_changes(state, command)
+def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False) -> Verdict:
+    """Check a file of jobs, and apply all its definitions or none. `checked`: see `checks_of_file`."""
+    wanted, pruned = _requested_changes(command, state.jobs.values())
+    for refused in _checks(state, command, wanted, pruned, checked=checked):
+        if refused is not None:
+            return refused
     for job in pruned:
         _delete(state, job)
     changed, paused = len(pruned), dict(command.paused)
     for at, (key, definition) in enumerate(wanted.items()):
         before = find(state, key)
-        job = _put(state, definition, uid=f"{state.index:x}-{at}")
-        _set_paused(state, job, paused.get(key, job.paused))
-        changed += find(state, key) is not before
+        job = _put(state, before, definition, uid=f"{state.index:x}-{at}")
+        if key in paused:
+            _set_paused(state, job, paused[key])
+        changed += state.jobs[job.uid] is not before
     return Done(state.index, changed)
 
 
@@ -204,9 +207,8 @@ def find(state: ClusterState, key: str) -> Job | None:
     return state.jobs[uid] if uid is not None else None
 
 
-def _put(state: ClusterState, definition: Definition, *, uid: str) -> Job:
+def _put(state: ClusterState, present: Job | None, definition: Definition, *, uid: str) -> Job:
     """Create the job or replace its definition. If the definition is the same, the job stays unchanged."""
-    present = find(state, definition.key)
     if present is None:
         return _create(state, definition, uid)
     return present if present.definition == definition else _edit(state, present, definition)
@@ -214,8 +216,9 @@ def _put(state: ClusterState, definition: Definition, *, uid: str) -> Job:
 
 def _create(state: ClusterState, definition: Definition, uid: str) -> Job:
     job = Job(uid, definition, revision=state.index, created_ms=state.now_ms, updated_ms=state.now_ms)
+    key = definition.key
     state.jobs[uid] = job
-    state.job_uids[job.key] = uid
+    state.job_uids[key] = uid
     if state.job_order is not None:
         state.job_order.append(uid)
     follow_upstreams(state, job, None)
@@ -223,7 +226,7 @@ def _create(state: ClusterState, definition: Definition, uid: str) -> Job:
     arrange(state, job)
     index_triggers(state, job, None)
     state.touch(uid)
-    state.record_event("job", "created", job.key, revision=job.revision)
+    state.record_event("job", "created", key, revision=job.revision)
     return job
 
 
@@ -274,19 +277,20 @@ def _start_ms(trigger: Trigger, now_ms: int) -> int:
 
 def _delete(state: ClusterState, job: Job) -> None:
     """Delete the job and cancel its live runs. The job's entries in the ledger are kept for a while."""
-    del state.jobs[job.uid], state.job_uids[job.key], state.cursors[job.uid]
+    key = job.key
+    del state.jobs[job.uid], state.job_uids[key], state.cursors[job.uid]
     state.job_order = None
-    state.deleted_jobs[job.uid] = job.key
-    state.record_event("job", "deleted", job.key)
+    state.deleted_jobs[job.uid] = key
+    state.record_event("job", "deleted", key)
     drop_results_of_job(state, job.uid)
     unindex_triggers(state, job)
     placement_history.forget(state, job.uid)
     unfollow_upstreams(state, job)
     state.ended_flows.pop(job.uid, None)
-    forget_problems(state, job.key)
+    forget_problems(state, key)
     state.pings.pop(job.uid, None)
     for run in live_runs(state, job.uid):
-        cancel(state, run, coded("job_deleted", job.key))
+        cancel(state, run, coded("job_deleted", key))
     ledger.drop_oldest_deleted_jobs(state)
     state.touch(job.uid)
 
@@ -310,53 +314,55 @@ def _set_paused(state: ClusterState, job: Job, paused: bool) -> None:
     state.record_event("job", "paused" if paused else "resumed", job.key)
 
 
-def _requested_changes(
-    state: ClusterState, command: ApplyJobs, owned: Iterable[Job] | None = None
-) -> tuple[dict[str, Definition], list[Job]]:
-    """Return the requested definitions by key, and the jobs to delete."""
+def _requested_changes(command: ApplyJobs, candidates: Iterable[Job]) -> tuple[dict[str, Definition], list[Job]]:
+    """Return the requested definitions by key, and those of the candidates that must be deleted."""
     wanted = {definition.key: definition for definition in command.definitions}
-    candidates = state.jobs.values() if owned is None else owned
-    pruned = [
-        job
-        for job in (candidates if command.prune_owner is not None else ())
-        if job.definition.owner == command.prune_owner and job.key not in wanted
-    ]
-    return wanted, pruned
+    owner = command.prune_owner
+    if owner is None:
+        return wanted, []
+    return wanted, [job for job in candidates if job.definition.owner == owner and job.key not in wanted]
 
 
-def refusal_of_file(
-    state: ClusterState, command: ApplyJobs, *, checked: bool = False, owned: Iterable[Job] | None = None
-) -> Refused | None:
-    """Return why a file of jobs is refused as a whole, or None.
+def checks_of_file(
+    state: ClusterState, command: ApplyJobs, owned: Iterable[Job], *, checked: bool = False
+) -> Iterator[Refused | None]:
+    """Check a file of jobs as `apply` does. Yield None after each step, or why the file is refused as a whole.
 
-    This function changes nothing, so `peercron job plan` uses it too.
+    This function changes nothing, so `peercron job plan` uses it. The state may change between two steps.
 
+    `owned`: the jobs of `command.prune_owner`.
     `checked`: True if each definition is validated elsewhere, as in an upload in parts. This function then skips that
     validation, and allows JOBS_PER_FILE_MAX definitions instead of JOBS_PER_APPLY_MAX.
-    `owned`: the jobs of `command.prune_owner`, if the caller has found them already. None: search all jobs.
     """
-    wanted, leaving = _requested_changes(state, command, owned)
-    pruned = dict.fromkeys([job.key for job in leaving])  # an ordered set
+    wanted, pruned = _requested_changes(command, owned)
+    yield None
+    yield from _checks(state, command, wanted, pruned, checked=checked)
+
+
+def _checks(
+    state: ClusterState, command: ApplyJobs, wanted: dict[str, Definition], leaving: list[Job], *, checked: bool
+) -> Iterator[Refused | None]:
+    """Yield the steps of `checks_of_file`. The caller must stop at the first refusal."""
     if command.only_if_empty and state.jobs:
-        return refuse(state.index, Refusal.CONFLICT, "not_empty")
+        yield refuse(state.index, Refusal.CONFLICT, "not_empty")
     most = JOBS_PER_FILE_MAX if checked else JOBS_PER_APPLY_MAX
     if len(command.definitions) > most:
-        return refuse(state.index, Refusal.LIMIT, "apply_max", most)
+        yield refuse(state.index, Refusal.LIMIT, "apply_max", most)
     if len(wanted) < len(command.definitions):
-        return refuse(state.index, Refusal.INVALID, "repeated_job")
+        yield refuse(state.index, Refusal.INVALID, "repeated_job")
+    new = 0
     for key, definition in wanted.items():
-        problem = "" if checked else flaw(definition, state.level)
-        problem = problem or _flaw_of_change(find(state, key), definition)
-        if problem:
-            return refuse(state.index, Refusal.INVALID, "invalid_job", key, problem)
+        present = find(state, key)
+        new += present is None
+        problem = ("" if checked else flaw(definition, state.level)) or _flaw_of_change(present, definition)
+        yield refuse(state.index, Refusal.INVALID, "invalid_job", key, problem) if problem else None
     no_room = too_many_listeners(state, wanted.values())
-    if no_room:
-        return Refused(state.index, Refusal.LIMIT, no_room)
+    yield Refused(state.index, Refusal.LIMIT, no_room) if no_room else None
+    pruned = dict.fromkeys([job.key for job in leaving])  # an ordered set
     problem = flaw_of_dependencies(state, wanted, pruned) or unknown_calendar(state, wanted.values())
-    if problem:
-        return Refused(state.index, Refusal.INVALID, problem)
-    new = sum(key not in state.job_uids for key in wanted)
-    return _too_many(state) if len(state.jobs) - len(pruned) + new > JOBS_MAX else None
+    yield Refused(state.index, Refusal.INVALID, problem) if problem else None
+    if len(state.jobs) - len(pruned) + new > JOBS_MAX:
+        yield _too_many(state)
 
 
 def _not_found(state: ClusterState, key: str) -> Refused:

@@ -108,6 +108,8 @@ def _make_way(state: ClusterState, job: Job, run_id: str) -> str:
 
 def overlap_obstacle(state: ClusterState, job: Job) -> str:
     """Return why the job's overlap policy would skip a new run, or "" if it would allow one. Changes nothing."""
+    if job.uid not in state.live_runs:
+        return ""
     has_room = len(state.live_runs.get(job.uid, ())) < LIVE_RUNS_PER_JOB_MAX
     if job.definition.overlap is Overlap.ALLOW and job.definition.mode is not Mode.QUEUE and has_room:
         return ""  # a shortcut: the code below looks at each live run, which takes time

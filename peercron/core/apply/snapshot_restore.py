@@ -108,13 +108,17 @@ def stage_snapshot(state: ClusterState, command: StageSnapshot) -> Verdict:
 
 @applies(EndRuns)
 def end_runs(state: ClusterState, command: EndRuns) -> Verdict:
-    """Cancel all runs. Returns the number of live attempts, which their nodes must still end."""
+    """Cancel all runs, or the next ones. Returns the number of live attempts, which their nodes must still end."""
     stage = state.stage
     if stage is None or stage.restore_id != command.restore_id:
         return _not_under_way(state, command.restore_id)
     state.stage = replace(stage, ending=True, touched_ms=state.now_ms)
+    cancelled = 0
     for job_uid in tuple(state.live_runs):
+        if 0 < command.most <= cancelled:
+            break
         for run in live_runs(state, job_uid):
+            cancelled += not run.cancel_requested
             cancel(state, run, ENDING)
     return Done(state.index, len_of(state.live_attempts))
 

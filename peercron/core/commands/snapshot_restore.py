@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.commands.declaration import Command, command
+from peercron.core.stored_format import since
 
 
 @command("begin_restore", since=1)
@@ -38,6 +39,8 @@ class EndRuns(Command):
     """Cancel all runs before a forced restore. No run starts until the restore is over."""
 
     restore_id: str
+    #: Stop at the first job after this many runs were cancelled, so that the command is short. 0: cancel all runs.
+    most: int = since(4, default=0)
 
 
 @command("adopt", since=1)

@@ -12,6 +12,7 @@ from heapq import merge
 from typing import Final
 
 from peercron.core.limits import EVENTS_KEPT
+from peercron.core.struct_rows import as_struct
 
 #: Kind of the events in the audit log.
 AUDIT: Final = "audit"
@@ -44,6 +45,7 @@ Position = tuple[int, int]
 END_OF_COMMAND: Final = 1 << 62
 
 
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Event:
     index: int

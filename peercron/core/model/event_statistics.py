@@ -131,7 +131,9 @@ class Statistics:
             self.slots_without_run[what, label_for(str(facts["reason"]))] += 1
         elif what in ENDS:
             job = self._job_label(name)
-            self.runs.setdefault(job, Counter())[what] += 1
+            if job not in self.runs:
+                self.runs[job] = Counter()
+            self.runs[job][what] += 1
             if what == "succeeded" and job != OTHER:
                 self.succeeded_ms[job] = at_ms
         elif what == "created":
@@ -143,8 +145,9 @@ class Statistics:
         elif what in ("resumed", "deleted"):
             self.paused.pop(name, None)
         if what == "deleted":
-            self.runs.pop(_split(name), None)  # to make room for the statistics of another job
-            self.succeeded_ms.pop(_split(name), None)
+            job = _split(name)
+            self.runs.pop(job, None)  # to make room for the statistics of another job
+            self.succeeded_ms.pop(job, None)
 
     def _job_label(self, name: str) -> tuple[str, str]:
         """Return the label under which the runs of a job are counted."""

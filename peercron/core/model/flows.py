@@ -66,6 +66,7 @@ class Step:
     result: str = ""
 
 
+@as_struct
 @dataclass(frozen=True, slots=True)
 class End:
     """The outcome of a run, or of a slot that got no run. The downstream jobs react to this outcome."""

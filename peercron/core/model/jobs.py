@@ -33,6 +33,7 @@ from peercron.core.model.policies import (
 from peercron.core.model.task_kinds import Task
 from peercron.core.model.triggers import ProbeTrigger, Trigger
 from peercron.core.stored_format import since
+from peercron.core.struct_rows import as_struct
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +128,7 @@ class Definition:
         return (*self.checks, self.trigger.check) if isinstance(self.trigger, ProbeTrigger) else self.checks
 
 
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Job:
     """A job in the cluster.
@@ -161,6 +163,7 @@ class Job:
         return min(now_ms, self.pause_end_ms or now_ms) if self.paused else 0
 
 
+@as_struct
 @dataclass(frozen=True, slots=True)
 class Cursor:
     """The position up to which the slots of a job are decided: each has become a run, or was skipped or missed."""

@@ -22,6 +22,8 @@ def flaw(params: Params, task: Task) -> str:
     >>> words(flaw((("day", "mon"), ("Day", "tue")), CommandTask(("true",))))
     'params.Day: another parameter would set the same environment variable, PEERCRON_PARAM_DAY'
     """
+    if not params:
+        return ""
     if len(params) > PARAMS_MAX:
         return coded("params_too_many", len(params), PARAMS_MAX)
     size = sum(len(text.encode("utf-8", "surrogatepass")) for pair in params for text in pair)
@@ -49,6 +51,8 @@ def merged(defaults: Params, given: Params) -> Params:
     >>> merged((("day", "mon"), ("size", "5")), (("DAY", "tue"),))
     (('size', '5'), ('DAY', 'tue'))
     """
+    if not given:
+        return defaults
     replaced = {variable(name) for name, _ in given}
     return (*[(name, value) for name, value in defaults if variable(name) not in replaced], *given)
 

@@ -174,6 +174,7 @@ class Run:
         return None
 
 
+@as_struct
 @dataclass(frozen=True, slots=True)
 class LedgerEntry:
     """The outcome of a run, or of a slot that got no run."""

@@ -10,11 +10,12 @@ that the bytes are the same as on members of an older release.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import fields
 from functools import cache
 from json import dumps, loads
 from json.encoder import encode_basestring as quoted
+from operator import attrgetter
 from typing import Any
 
 from peercron.core.feature_level import default_of, late_fields
@@ -35,18 +36,28 @@ def pack_run(run: Run) -> bytes:
 def _newer_fields(row: Run | Attempt) -> str:
     """Return the fields that were added after feature level 1, as JSON. Default values at the end are left out."""
     kind: type = type(row)
-    values = [(getattr(row, name), default) for name, default in _newer_defaults(kind)]
-    while values and values[-1][0] == values[-1][1]:
-        values.pop()
-    return "".join([f",{_json(value)}" for value, _ in values])
+    values_of, defaults = _newer_values(kind)
+    values, count = values_of(row), len(defaults)
+    while count and values[count - 1] == defaults[count - 1]:
+        count -= 1
+    return "," + ",".join(map(_json, values[:count])) if count else ""
+
+
+@cache
+def _newer_values(row: type) -> tuple[Callable[[Any], tuple[Any, ...]], tuple[Any, ...]]:
+    """Return a function that reads the fields in `_newer_defaults` from a row, and their default values."""
+    names, defaults = zip(*_newer_defaults(row), strict=True)
+    return attrgetter(*names), defaults
 
 
 def _json(value: Any) -> str:
     # `dumps` builds an encoder at each call. That would be most of the time of a command that ends many runs.
     if type(value) is str:
         return quoted(value)
-    if type(value) in (int, bool):
-        return str(value).lower()
+    if type(value) is int:
+        return str(value)
+    if type(value) is bool:
+        return "true" if value else "false"
     if value is None or value == ():
         return "null" if value is None else "[]"
     return dumps(value, ensure_ascii=False, separators=(",", ":"), default=_fields_of)

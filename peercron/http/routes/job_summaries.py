@@ -21,10 +21,10 @@ from peercron.core.queries.runs import duration_of_last_run
 from peercron.core.reasons import words
 from peercron.core.schedule.slots import next_slot
 from peercron.core.views.json_rows import instant, pause_view
-from peercron.http.endpoints import serves
+from peercron.http.endpoints import serves_response
 from peercron.http.interfaces import CLOCK
 from peercron.http.request_parameters import fresh_state
-from peercron.http.response import encoded_list
+from peercron.http.response import long_list_response
 from peercron.jobspec.triggers import render_trigger
 
 #: Number of past slots in the summary of a job.
@@ -35,8 +35,8 @@ TASK_CHARACTERS_MAX: Final = 100
 WHEN: Final = frozenset({"schedule", "every", "at", "timezone", "when", "on", "webhook"})
 
 
-@serves(api.JOB_SUMMARIES)
-async def job_summaries(request: web.Request, query: api.SummariesQuery) -> api.JobSummaries:
+@serves_response(api.JOB_SUMMARIES)
+async def job_summaries(request: web.Request, query: api.SummariesQuery) -> web.Response:
     """List a summary of each job: when it runs, how its last slots ended, and its next slot.
 
     ?names=default/a,ops/b returns only these jobs, so that a client can refresh a part of its list. Unknown names are
@@ -49,8 +49,7 @@ async def job_summaries(request: web.Request, query: api.SummariesQuery) -> api.
         uids = [state.job_uids[name] for name in names.split(",") if name in state.job_uids][:limit]
     now_ms = request.app[CLOCK].wall_ms()
     rows = (summary_of(state, state.jobs[uid], now_ms) for uid in uids if uid in state.jobs)
-    index = state.index
-    return {"index": index, "total": len(state.jobs), "jobs": await encoded_list(rows)}
+    return await long_list_response({"index": state.index, "total": len(state.jobs)}, "jobs", rows)
 
 
 def summary_of(state: ClusterState, job: Job, now_ms: int) -> api.JobSummary:

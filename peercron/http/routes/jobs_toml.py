@@ -10,7 +10,7 @@ from aiohttp import web
 
 from peercron.api import jobs_toml as api
 from peercron.api.jobs_toml import TOML
-from peercron.core.apply.jobs import refusal_of_file
+from peercron.core.apply.jobs import checks_of_file
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import StageJobs
 from peercron.core.feature_level import SINCE, objection
@@ -49,11 +49,14 @@ async def plan(request: web.Request, query: api.PruneQuery) -> api.Plan:
     owned = await _owned_jobs(state, document, prune)
     await asyncio.sleep(0)
     # `_read_document` has checked the definitions by the rules of this release. If the cluster runs at an older feature
-    # level, other rules apply, so `refusal_of_file` must check the definitions again.
-    current = [state.jobs[job.uid] for job in owned if job.uid in state.jobs]
-    refused = refusal_of_file(state, command, checked=state.level >= SINCE[StageJobs], owned=current)
-    if detail := refused.detail if refused is not None else objection(state, command):
-        raise Refused(refused.code.value if refused is not None else "unsupported", words(detail))
+    # level, other rules apply, so `checks_of_file` must check the definitions again.
+    current = (state.jobs[job.uid] for job in owned if job.uid in state.jobs)
+    checks = checks_of_file(state, command, current, checked=state.level >= SINCE[StageJobs])
+    async for refused in iterate_cooperatively(checks):
+        if refused is not None:
+            raise Refused(refused.code.value, words(refused.detail))
+    if detail := objection(state, command):
+        raise Refused("unsupported", words(detail))
     await asyncio.sleep(0)
     return {"changes": await _changes(request, state, document, owned)}
 

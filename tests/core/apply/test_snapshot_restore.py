@@ -459,6 +459,20 @@ def test_a_restore_waits_until_no_attempt_is_live() -> None:
     assert violations(state) == []
 
 
+def test_runs_can_be_ended_in_steps() -> None:
+    """A run that is being cancelled already does not count, so each step makes progress."""
+    state = cluster("p")
+    for name in "abcde":
+        put(state, name)
+    for name in "abcde":
+        fired(state, NOW + SECOND, name=name)
+    stage(state, running(), force=True)
+    for cancelled in (2, 4, 5, 5):
+        done(state, EndRuns("r", most=2))
+        assert sum(run.cancel_requested for run in state.runs.values()) == cancelled
+    assert violations(state) == []
+
+
 def test_runs_continue_after_an_abandoned_restore() -> None:
     state = cluster("p")
     put(state)

@@ -41,7 +41,7 @@ _CAN_BE_BRIEF = frozenset(ProblemKind) - (OF_JOBS - {ProblemKind.MISSED})
 
 
 def problem_id(kind: ProblemKind, subject: str) -> str:
-    return f"{kind.value} {subject}"
+    return f"{kind!s} {subject}"
 
 
 def note_run(state: ClusterState, run: Run) -> None:
