@@ -28,7 +28,7 @@ LOOK_EVERY_S = 1.0
 #: Time for a node to ask for a value and to get it committed.
 COMMIT_S = 2.0
 #: Events that end the attempts of a host, or their results, whatever their `lost_after` is.
-FATAL = frozenset({"power", "guardian dies", "stop", "data directory copied"})
+FATAL = frozenset({"expelled", "power", "guardian dies", "stop", "data directory copied"})
 #: Events that begin and end a time with faults.
 TROUBLE, CALM = frozenset({"burst", "clock far off"}), frozenset({"calm", "clock right"})
 
