@@ -87,7 +87,7 @@ class Diagnosis(TypedDict):
 
 
 class DoctorQuery(Query):
-    """What the doctor checks.
+    """The scope of a diagnosis.
 
     scope: with `node`, list only the answering node's problems
     """

@@ -35,7 +35,7 @@ assert TICK_S < OVERDUE_S < LONG_S
 
 
 class Position(NamedTuple):
-    """What the event loop is doing: the route, task or callback, and the innermost function of peercron in it."""
+    """Return the route, task or callback that the event loop runs, and the innermost function of peercron in it."""
 
     cause: str
     at: str

@@ -1,1 +1,1 @@
-"""What a node tells its operator about itself: its log and its counters."""
+"""The log and the counters of a node, for its operator."""

@@ -1,4 +1,4 @@
-"""What a `Key` declares must fit its field and the definition."""
+"""Each `Key` must fit its field and the definition."""
 
 from dataclasses import fields
 from typing import get_args

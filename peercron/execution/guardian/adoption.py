@@ -1,4 +1,4 @@
-"""What a guardian needs to outlive its node: the results that it keeps, and the socket on which the next node calls."""
+"""Lets a guardian outlive its node: keeps its results, and listens on the socket on which the next node calls."""
 
 from __future__ import annotations
 
