@@ -93,6 +93,7 @@ JobDefinition = TypedDict(
         "guarantee": str,
         "misfire": dict[str, AnyJson],
         "nodes": list[str],
+        "workers": list[str],
         "slice": str,
         "on_absent": str,
         "env": dict[str, AnyJson],

@@ -29,6 +29,7 @@ from peercron.core.model.shared_state import Change, Key, KeyOrder
 from peercron.core.model.slice_mode import Slices
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.tokens import Token
+from peercron.core.model.workers import Worker, WorkerIndex
 from peercron.core.stored_format import since
 
 #: Kinds of events that the history file keeps, because they can explain what happened to runs.
@@ -82,7 +83,7 @@ class ClusterState:
     #: Address -> invitation, kept until a member joins with that address. `seats` and `invitations` together have at
     #: most MEMBERS_MAX entries.
     invitations: dict[str, Invitation] = field(default_factory=dict)
-    #: Id of a drained member -> index of the command that drained it.
+    #: Id of a drained member or worker -> index of the command that drained it.
     drained: dict[str, int] = field(default_factory=dict)
     #: Increases with each forced recovery and each restore of a snapshot. `index` then jumps past every token and
     #: revision that the cluster has issued, to at least `(generation - 1) << GENERATION_SHIFT`.
@@ -262,7 +263,22 @@ class ClusterState:
     #: As `pings`, for the runs whose start or failure the leader must still report.
     start_pings: dict[str, str] = since(4, default_factory=dict)
     failure_pings: dict[str, str] = since(4, default_factory=dict)
+    #: Worker id -> worker. Code that loops over `members` trusts them with secrets, so workers have their own table.
+    workers: dict[str, Worker] = since(4, default_factory=dict)
+    #: Worker id -> name, for the last REMOVED_WORKERS_KEPT removed workers, oldest first. They cannot join again.
+    removed_workers: dict[str, str] = since(4, default_factory=dict)
 
+    #: Transient: lookup tables for the workers; see `queries.workers.worker_index`. None: not computed yet.
+    worker_index: WorkerIndex | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
+    #: Transient: ids of workers whose rows or live attempts changed since this member last looked. None: it serves no
+    #: workers.
+    changed_workers: dict[str, None] | None = field(
+        default=None, compare=False, repr=False, metadata={"transient": True}
+    )
+    #: Transient: groups whose workers changed since the planner last looked. None: there is no planner here.
+    changed_groups: dict[str, None] | None = field(
+        default=None, compare=False, repr=False, metadata={"transient": True}
+    )
     #: Transient: queues whose items changed since the planner last looked. None: there is no planner here.
     changed_queues: dict[str, None] | None = field(
         default=None, compare=False, repr=False, metadata={"transient": True}
@@ -339,6 +355,16 @@ class ClusterState:
             self.changed_jobs[job_uid] = None
         if self.changed_slices is not None and job_uid in self.slices:
             self.changed_slices[job_uid] = None
+
+    def touch_worker(self, node_id: str) -> None:
+        """Mark a worker as changed, after a change of its row or of a live attempt. Ids of members are ignored."""
+        if self.changed_workers is not None and node_id in self.workers:
+            self.changed_workers[node_id] = None
+
+    def touch_group(self, group: str) -> None:
+        """Mark a group of workers as changed, so that the planner looks again at the runs that wait for it."""
+        if self.changed_groups is not None:
+            self.changed_groups[group] = None
 
     def touch_lease(self, lease_id: int) -> None:
         """Mark a lease as created, changed or ended, so that the leader updates the lease's expiry time."""

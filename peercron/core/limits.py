@@ -5,6 +5,14 @@ from __future__ import annotations
 NAME_LENGTH_MAX = 128
 JOBS_MAX = 200_000
 MEMBERS_MAX = 32
+WORKERS_MAX = 2_048
+#: Maximum number of groups in a job's `workers`.
+GROUPS_PER_JOB_MAX = 16
+#: Shortest and longest lease of a worker's session.
+WORKER_LEASE_MS_MIN = 100
+WORKER_LEASE_MS_MAX = 600_000
+#: How many removed workers the cluster remembers. One that is forgotten needs a valid token to join again.
+REMOVED_WORKERS_KEPT = WORKERS_MAX
 #: Maximum number of attempts of one run. If the last one fails or is lost, the run ends without another retry.
 ATTEMPTS_MAX = 16
 #: Largest `retry.max` of a job: all attempts except the first can be retries.

@@ -33,6 +33,15 @@ def is_valid_name(name: str) -> bool:
     return len(name) <= NAME_LENGTH_MAX and _NAME.fullmatch(name) is not None
 
 
+def is_valid_worker_id(worker_id: str) -> bool:
+    """Return whether a worker may have this id: a name, with room for a suffix. An address is no such id.
+
+    >>> [is_valid_worker_id("web-1.5f3a9c01"), is_valid_worker_id("10.0.0.1:7400")]
+    [True, False]
+    """
+    return len(worker_id) <= 2 * NAME_LENGTH_MAX and _NAME.fullmatch(worker_id) is not None
+
+
 def is_valid_job_name(name: str, level: int = JOB_NAMES_LEVEL) -> bool:
     """Return whether `name` is valid for a job in a cluster of this feature level.
 

@@ -54,6 +54,10 @@ LATER_KEYS: dict[str, Callable[[Any], bool]] = {
     "exit_codes": lambda value: isinstance(value, dict) and not {"success", "retry", "no_retry"}.isdisjoint(value),
     "lost_after": lambda value: isinstance(value, str | timedelta),
     "shards": lambda value: type(value) is int,
+    "workers": lambda value: (
+        (isinstance(value, str) and not value.isdecimal())
+        or (isinstance(value, list | tuple) and all(isinstance(each, str) for each in value))
+    ),
     "max_failures": lambda value: type(value) is int or (isinstance(value, str) and value.endswith("%")),
 }
 

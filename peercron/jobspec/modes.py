@@ -27,7 +27,12 @@ def read_mode(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
             add_problem(key, f'allowed only with mode = "{mode.value}"')
     if len(set(table.nodes)) < len(table.nodes):
         add_problem("nodes", "must not name a node twice")
-    fields: dict[str, Any] = {"mode": table.mode, "where": table.where.strip(), "nodes": table.nodes}
+    fields: dict[str, Any] = {
+        "mode": table.mode,
+        "where": table.where.strip(),
+        "nodes": table.nodes,
+        "workers": table.workers,
+    }
     fields |= {key: value for key in _SAME_VALUES if (value := getattr(table, key)) is not None}
     if table.failback_after is not None:
         fields["failback_after_ms"] = duration_ms("failback_after", table.failback_after, add_problem)
@@ -72,6 +77,8 @@ def render_mode(definition: Definition) -> dict[str, Any]:
         table["max_failures"] = str(budget) if budget.percent else budget.value
     if definition.nodes:
         table["nodes"] = list(definition.nodes)
+    if definition.workers:
+        table["workers"] = list(definition.workers)
     if definition.slice_ms:
         table["slice"] = format_duration(definition.slice_ms)
     return table

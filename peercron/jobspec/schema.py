@@ -367,6 +367,13 @@ class JobTable(Table):
     ] = msgspec.field(default_factory=MisfireTable)
     mode: Annotated[Mode, Key("how the nodes share the job")] = Mode.SINGLE
     nodes: Annotated[tuple[str, ...], Key("nodes that may run the job; empty: all", limits={"uniqueItems": True})] = ()
+    workers: Annotated[
+        tuple[str, ...],
+        Key(
+            "groups of workers that run the job; empty: the members run it",
+            limits={"uniqueItems": True, "maxItems": limits.GROUPS_PER_JOB_MAX},
+        ),
+    ] = ()
     slice: Annotated[str, Key("in mode slice: length of a node's turn", duration=True, mode=Mode.SLICE)] = "0s"
     on_absent: Annotated[
         OnAbsent, Key("in mode slice: what to do with the slots of a node that is down", mode=Mode.SLICE)

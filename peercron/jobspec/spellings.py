@@ -28,6 +28,7 @@ _SYNONYMS = {
     "env": ("environment", "environments", "vars", "variables", "envs"),
     "timeout": ("max_runtime", "time_limit", "timelimit", "runtimemaxsec", "active_deadline_seconds", "max_duration"),
     "retry = {max = 3}": ("retries", "max_retries", "retry_count", "attempts", "max_attempts", "restart"),
+    "workers": ("worker", "worker_group", "worker_groups", "agents"),
     "nodes": ("node", "host", "hosts", "server", "servers", "run_on"),
     "name": ("id", "job", "title", "job_name"),
     "overlap": ("concurrency_policy", "concurrencypolicy", "allow_overlap", "coalesce", "max_instances"),

@@ -82,6 +82,7 @@ from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
 from peercron.core.commands.tokens import CreateToken, RevokeToken
+from peercron.core.commands.workers import OpenWorkerSession, RemoveWorker, WorkerReport
 from peercron.core.model import health_checks, job_file_uploads, jobs, policies, task_kinds, triggers
 from peercron.core.model.alerts import ChannelKind, ProblemKind, ProblemReport
 from peercron.core.model.containers import Container
@@ -318,4 +319,9 @@ COMMANDS: tuple[commands.Command, ...] = (
     PutJob(dataclasses.replace(CALL, max_failures=policies.MaxFailures(5, percent=True))),
     RunJob("ops/nightly", again="12/2000", failed_only=True),
     PutJob(dataclasses.replace(CALL, shards=8)),
+    PutJob(dataclasses.replace(CALL, workers=("web", "db"))),
+    CreateToken("web-hosts", bytes(range(32)), (Scope.WORKER,), 0, "web"),
+    OpenWorkerSession(INFO, 8, bytes(range(32)), 15_000, bytes(32), (("12/2000", 77),), True),
+    RemoveWorker("web-1.5f3a9c01"),
+    WorkerReport("web-1.5f3a9c01", 8, ExtendAttempt("12/2000", 77, 30_000)),
 )

@@ -99,6 +99,12 @@ A job has more settings than these options. Write them into a jobs.toml, and use
 @click.option(
     "--node", "nodes", multiple=True, metavar="NAME", help="Run only on this node. Repeatable.  [default: any]"
 )
+@click.option(
+    "--workers",
+    multiple=True,
+    metavar="GROUP",
+    help="Run on the workers of this group. Repeatable.  [default: on members]",
+)
 @click.option("--env", multiple=True, metavar="NAME=VALUE", help="Environment variable for the runs. Repeatable.")
 @click.option("--user", metavar="NAME", help="Run as this user.  [default: the user of the node]")
 @click.option("--cwd", metavar="DIR", help="Working directory of the runs.")

@@ -62,6 +62,10 @@ from peercron.core.apply.modes import (  # noqa: F401
     slice_mode,
 )
 from peercron.core.apply.triggers import events  # noqa: F401
+from peercron.core.apply.workers import (  # noqa: F401
+    reports as worker_reports,
+)
+from peercron.core.apply.workers import sessions  # noqa: F401
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import COMMANDS, Command, Proposal
@@ -98,7 +102,7 @@ def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
         raise
     except Exception as error:  # noqa: BLE001 apply must not raise: an exception would stop every member for good
         # Some rows may have changed. Drop the indexes, so that they are built from the rows again.
-        state.job_order = state.occupied = state.client_waiters = None
+        state.job_order = state.occupied = state.client_waiters = state.worker_index = None
         state.key_orders.clear()
         state.queue_indexes.clear()
         state.ended.clear()

@@ -108,6 +108,7 @@ def grant(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> 
     grant_job_lock(state, job, run, token)
     state.live_attempts.setdefault(holder, {})[run.id] = token
     state.last_token = token
+    state.touch_worker(holder)
     state.record_event(
         "run", "assigned", run.job_key, run=run.id, node=member.info.name, attempt=attempt.n, token=token
     )

@@ -29,6 +29,7 @@ from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL, substitute
 from peercron.core.placement.shard_actions import at_barrier, does_work_of_slot, members_of
 from peercron.core.queries import retries
 from peercron.core.queries.capacity import count_as_started, release
+from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.packed_runs import is_of, pack_run
 from peercron.core.queries.retries import due_ms
 from peercron.core.queries.runs import find_run
@@ -89,6 +90,7 @@ def _start(state: ClusterState, run: Run, attempt: Attempt, started_ms: int) -> 
     started = replace(attempt, state=AttemptState.STARTED, started_ms=started_ms)
     run = state.runs[run.id] = replace(run, attempts=(*run.attempts[:-1], started))
     state.touch(run.job_uid)
+    state.touch_worker(attempt.member)
     state.record_event("run", "started", run.job_key, run=run.id, attempt=started.n, token=started.token)
     if state.statistics is not None:
         state.statistics.started(run, started, due_ms(state, run))
@@ -220,6 +222,7 @@ def _end_attempt(state: ClusterState, run: Run, ended: Attempt) -> Run:
     """End the live attempt and release what it holds. The caller must end the returned run or queue it again."""
     held = state.live_attempts[ended.member]
     del held[run.id]
+    state.touch_worker(ended.member)
     if not held:
         del state.live_attempts[ended.member]
     free_locks_of_attempt(state, run.id, ended.token, lost=ended.state is AttemptState.LOST)
@@ -271,7 +274,7 @@ def _queue_lost_shard(state: ClusterState, shard: Run, definition: Definition) -
     last pause, `settle` ends the shard as lost.
     """
     pause_ms = retries.pause_after_loss_ms(shard, state.level)
-    member = state.members.get(shard.member)
+    member = find_node(state, shard.member)
     if other := substitute(state, definition, shard, members_of(state, state.runs[shard.parent])):
         shard = replace(shard, member=other)
     elif member is not None and not member.open:

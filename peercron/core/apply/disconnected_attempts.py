@@ -8,6 +8,7 @@ from peercron.core.apply.attempts import live_attempt, lose_attempt, lost_after_
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.raft_configuration import forget_if_removed
 from peercron.core.apply.runs import use_room
+from peercron.core.apply.workers.rows import forget_if_gone
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.members import ConfirmDown
@@ -15,7 +16,7 @@ from peercron.core.commands.runs import ExpireAttempt, ExtendAttempt
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.core.queries.disconnected_attempts import disconnected_on, is_disconnected
-from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.member_names_and_sessions import find_node, name_of, node_of
 from peercron.core.reasons import coded
 from peercron.core.struct_rows import replace
 
@@ -52,7 +53,7 @@ def expire_attempt(state: ClusterState, command: ExpireAttempt) -> Verdict:
 @applies(ConfirmDown)
 def confirm_down(state: ClusterState, command: ConfirmDown) -> Verdict:
     """Lose the disconnected attempts of a member at once. Returns their number."""
-    member = state.members.get(command.member)
+    member = find_node(state, command.member)
     if member is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_member", command.member)
     disconnected = disconnected_on(state, command.member)
@@ -107,14 +108,15 @@ def _is_disconnected_from(state: ClusterState, attempt: Attempt, session: int) -
 
 
 def _after_losses(state: ClusterState, member_id: str) -> None:
-    if state.members[member_id].open:
+    if node_of(state, member_id).open:
         use_room(state, member_id)
-    forget_if_removed(state, member_id)
+    (forget_if_gone if member_id in state.workers else forget_if_removed)(state, member_id)
 
 
 def _store(state: ClusterState, run: Run, attempt: Attempt) -> None:
     state.runs[run.id] = replace(run, attempts=(*run.attempts[:-1], attempt))
     state.touch(run.job_uid)
+    state.touch_worker(attempt.member)
 
 
 def _record(state: ClusterState, what: str, run: Run, attempt: Attempt, **facts: int) -> None:

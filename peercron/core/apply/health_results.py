@@ -15,7 +15,7 @@ from peercron.core.model.health_checks import TRIGGER_CHECK
 from peercron.core.model.health_results import HealthReport, Opinion
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.queries.health_checks import health_problem
-from peercron.core.queries.member_names_and_sessions import has_open_session
+from peercron.core.queries.member_names_and_sessions import find_node, has_open_session, node_of
 from peercron.core.reasons import free_text
 
 #: Called with (check, member id of the checked node, member id of the observer, passing). Returns whether to drop this
@@ -80,12 +80,14 @@ def drop_results_of_job(state: ClusterState, job_uid: str) -> None:
 
 def _store_result(state: ClusterState, observer: str, report: HealthReport) -> bool:
     job = state.jobs.get(report.job_uid)
-    if job is None or report.subject not in state.members:
+    if job is None or find_node(state, report.subject) is None:
+        return False
+    if (observer in state.workers or report.subject in state.workers) and not _is_asked(state, job, observer, report):
         return False
     if not any(check.name == report.check for check in job.definition.watched):
         return False
     results = state.health.setdefault(report.job_uid, {})
-    member = state.members[report.subject]
+    member = node_of(state, report.subject)
     was_fit = not health_problem(state, job.definition, member)
     key = (report.check, report.subject, observer)
     present = results.get(key)
@@ -93,7 +95,7 @@ def _store_result(state: ClusterState, observer: str, report: HealthReport) -> b
         return False
     detail = free_text(state.level, report.detail)[:HEALTH_DETAIL_LENGTH_MAX]
     results[key] = Opinion(report.well, state.now_ms, detail)
-    facts = {"job": job.key, "check": report.check, "observer": state.members[observer].info.name}
+    facts = {"job": job.key, "check": report.check, "observer": node_of(state, observer).info.name}
     state.record_event(
         "health", "good" if report.well else "bad", member.info.name, **facts, detail=results[key].detail
     )
@@ -103,6 +105,12 @@ def _store_result(state: ClusterState, observer: str, report: HealthReport) -> b
     if report.check == TRIGGER_CHECK and report.subject == observer:
         note_probe(state, job, observer)
     return True
+
+
+def _is_asked(state: ClusterState, job: Job, observer: str, report: HealthReport) -> bool:
+    """Return whether a result by or about a worker is expected. A worker checks only itself, for its group's jobs."""
+    worker = state.workers.get(observer)
+    return worker is not None and report.subject == observer and worker.group in job.definition.workers
 
 
 def _drop(state: ClusterState, gone: Gone) -> None:

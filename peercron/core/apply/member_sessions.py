@@ -14,21 +14,21 @@ from peercron.core.apply.modes.contend import remove_candidate_everywhere
 from peercron.core.apply.node_capacity_queues import renew_room_queue_of, renew_room_queues
 from peercron.core.apply.placement_history import note_ended, note_opened
 from peercron.core.apply.raft_configuration import forget_if_removed
+from peercron.core.apply.workers import rows as worker_rows
+from peercron.core.apply.workers.sessions import end_session
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.members import ExpireSession, OpenSession, StopSession, SuspectSession
 from peercron.core.feature_level import joined, with_late_fields
 from peercron.core.limits import (
-    ADDRESS_LENGTH_MAX,
     MEMBERS_MAX,
     NAME_LENGTH_MAX,
-    NODE_RUNS_MAX_MAX,
-    NODE_RUNS_MAX_MIN,
-    TAGS_MAX,
 )
 from peercron.core.model.members import Member, MemberInfo
-from peercron.core.names import is_valid_name
+from peercron.core.model.workers import Worker
+from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.reasons import coded
+from peercron.core.validation.members import flaw_of_info
 
 
 @applies(OpenSession)
@@ -45,6 +45,7 @@ def open_session(state: ClusterState, command: OpenSession) -> Verdict:
     if refused is not None:
         return refused
     _free_name(state, info)
+    worker_rows.rename_worker(state, info.name, "worker")  # a worker must not keep a member from its session
     opened = Member(info, session, open=True, opened_ms=state.now_ms)
     # Open the new session first: this member may be the only one that can take over the runs of its old session.
     state.members[info.id] = opened
@@ -71,7 +72,7 @@ def _complete_info(state: ClusterState, command: OpenSession, known: Member) -> 
 
     This is needed if the session was opened at an older feature level, which did not store them.
     """
-    if flaw := _flaw(command.info, command.session):
+    if flaw := flaw_of_info(command.info, command.session):
         return Refused(state.index, Refusal.INVALID, flaw)
     state.members[known.info.id] = replace(known, info=with_late_fields(known.info, command.info))
     state.roster_revision = state.index
@@ -81,11 +82,14 @@ def _complete_info(state: ClusterState, command: OpenSession, known: Member) -> 
 @applies(ExpireSession)
 def expire_session(state: ClusterState, command: ExpireSession) -> Verdict:
     """End a session that the member has not renewed, or that the member itself ends before it stops."""
-    member = state.members.get(command.member)
+    member = find_node(state, command.member)
     if member is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_member", command.member)
     if member.session != command.session or not member.open:
         return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, member.info.name)
+    if isinstance(member, Worker):
+        end_session(state, member)
+        return Done(state.index, command.session)
     state.members[command.member] = replace(member, open=False, expired_ms=state.now_ms, stopping=False, suspect=False)
     state.record_event("member", "down", member.info.name, session=command.session)
     note_ended(state, member)
@@ -102,12 +106,14 @@ def expire_session(state: ClusterState, command: ExpireSession) -> Verdict:
 @applies(StopSession)
 def stop_session(state: ClusterState, command: StopSession) -> Verdict:
     """Mark an open session as stopping."""
-    member = state.members.get(command.member)
+    member = find_node(state, command.member)
     if member is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_member", command.member)
     if member.session != command.session or not member.open:
         return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, member.info.name)
-    if not member.stopping:
+    if isinstance(member, Worker):
+        worker_rows.store(state, replace(member, stopping=True))
+    elif not member.stopping:
         state.members[command.member] = replace(member, stopping=True)
         state.roster_revision = state.index  # so that the planner looks again at the runs that wait for this node
         renew_room_queues(state)
@@ -118,12 +124,14 @@ def stop_session(state: ClusterState, command: StopSession) -> Verdict:
 @applies(SuspectSession)
 def suspect_session(state: ClusterState, command: SuspectSession) -> Verdict:
     """Mark an open session as suspect, or remove the mark."""
-    member = state.members.get(command.member)
+    member = find_node(state, command.member)
     if member is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_member", command.member)
     if member.session != command.session or not member.open:
         return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, member.info.name)
-    if member.suspect != command.suspect:
+    if isinstance(member, Worker):
+        worker_rows.store(state, replace(member, suspect=command.suspect))
+    elif member.suspect != command.suspect:
         state.members[command.member] = replace(member, suspect=command.suspect)
         state.roster_revision = state.index  # so that the planner looks again at the runs and items that wait
         renew_room_queue_of(state, command.member)
@@ -149,7 +157,7 @@ def _with_incarnation(info: MemberInfo, known: Member | None) -> MemberInfo:
 def _refusal(state: ClusterState, command: OpenSession, known: Member | None) -> Refused | None:
     """Return why the session cannot be opened, or None."""
     info, session = command.info, command.session
-    flaw = _flaw(info, session)
+    flaw = flaw_of_info(info, session)
     if flaw:
         return Refused(state.index, Refusal.INVALID, flaw)
     if state.seats and info.id not in state.seats:
@@ -196,24 +204,3 @@ def _level_too_old(state: ClusterState, info: MemberInfo) -> str:
     members = [member.info for member in state.members.values() if member.info.level >= state.level]
     others = joined([coded("member_runs", other.name, other.version) for other in members if other.id != info.id])
     return coded("member_outgrown", info.name, info.version, info.level, state.level, others)
-
-
-def _flaw(info: MemberInfo, session: int) -> str:
-    """Return the first problem with a member's description of itself, or an empty text."""
-    if session < 1:
-        return coded("session_not_positive", session)
-    if not 0 < len(info.id) <= ADDRESS_LENGTH_MAX:
-        return coded("member_id_length", ADDRESS_LENGTH_MAX)
-    if not is_valid_name(info.name):
-        return coded("invalid_member_name", info.name, NAME_LENGTH_MAX)
-    if info.level < 1:
-        return coded("level_not_positive", info.level)
-    if max(map(len, (info.address, info.http, info.dc, info.version, info.incarnation))) > ADDRESS_LENGTH_MAX:
-        return coded("member_info_length", ADDRESS_LENGTH_MAX)
-    if max(len(info.place), len(info.machine)) > ADDRESS_LENGTH_MAX:
-        return coded("member_host_length", ADDRESS_LENGTH_MAX)
-    if len(info.tags) > TAGS_MAX or any(len(key) + len(value) > NAME_LENGTH_MAX for key, value in info.tags):
-        return coded("tags_limit", TAGS_MAX, NAME_LENGTH_MAX)
-    if not NODE_RUNS_MAX_MIN <= info.runs_max <= NODE_RUNS_MAX_MAX:
-        return coded("runs_max_range", NODE_RUNS_MAX_MIN, NODE_RUNS_MAX_MAX, info.runs_max)
-    return ""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.node_capacity_queues import renew_room_queues
 from peercron.core.apply.placement_history import note_undrained
+from peercron.core.apply.workers import rows as worker_rows
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.members import DrainMember, Invite, Uninvite
@@ -12,6 +13,7 @@ from peercron.core.limits import ADDRESS_LENGTH_MAX, MEMBERS_MAX, NAME_LENGTH_MA
 from peercron.core.model.members import VOTING, Invitation
 from peercron.core.names import is_valid_name
 from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.workers import worker_named
 
 
 @applies(Invite)
@@ -39,7 +41,8 @@ def uninvite(state: ClusterState, command: Uninvite) -> Verdict:
 @applies(DrainMember)
 def drain_member(state: ClusterState, command: DrainMember) -> Verdict:
     """Drain a member, or end its drain. A drained member gets no new work."""
-    if command.member not in (state.seats or state.members):
+    worker = state.workers.get(command.member)
+    if worker is None and command.member not in (state.seats or state.members):
         return refuse(state.index, Refusal.NOT_FOUND, "no_member", command.member)
     if command.drained != (command.member in state.drained):
         if command.drained:
@@ -48,10 +51,14 @@ def drain_member(state: ClusterState, command: DrainMember) -> Verdict:
             del state.drained[command.member]
             note_undrained(state, command.member)
         name = name_of(state, command.member) or command.member
-        state.record_event("member", "drained" if command.drained else "undrained", name)
-        # This makes the planner look again at all runs that wait for a node.
-        state.roster_revision = state.index
-        renew_room_queues(state)
+        what = "drained" if command.drained else "undrained"
+        if worker is not None:
+            worker_rows.store(state, worker)
+            state.record_event("worker", what, name, group=worker.group)
+        else:
+            state.record_event("member", what, name)
+            state.roster_revision = state.index  # so that the planner looks again at all runs that wait for a node
+            renew_room_queues(state)
     return Done(state.index, command.member)
 
 
@@ -63,6 +70,8 @@ def _refusal(state: ClusterState, command: Invite) -> Refused | None:
         return refuse(state.index, Refusal.INVALID, "invited_role")
     if command.name and not is_valid_name(command.name):
         return refuse(state.index, Refusal.INVALID, "invalid_member_name", command.name, NAME_LENGTH_MAX)
+    if worker_named(state, command.name) is not None:
+        return refuse(state.index, Refusal.CONFLICT, "name_of_worker", command.name)
     for seat in state.seats.values():
         if seat.address == command.address:
             return refuse(state.index, Refusal.CONFLICT, "address_taken", command.address, seat.name)

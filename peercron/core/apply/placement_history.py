@@ -19,6 +19,7 @@ from peercron.core.placement import eligible
 from peercron.core.placement.fail_back_delay import after_failure
 from peercron.core.placement.modes.standby import in_order, incumbent_of, suspect_incumbent
 from peercron.core.placement.modes.turns import moved_back, turn_order
+from peercron.core.queries.member_names_and_sessions import find_node
 
 #: From this feature level on, the state keeps the health history of the members.
 SINCE_LEVEL = 2
@@ -86,7 +87,7 @@ def note_unfit(state: ClusterState, member: Member) -> None:
 
 def note_undrained(state: ClusterState, member_id: str) -> None:
     """Record that a drained member gets work again: it counts as healthy from now on. This is not a failure."""
-    if state.level >= SINCE_LEVEL and member_id in state.members:
+    if state.level >= SINCE_LEVEL and find_node(state, member_id) is not None:
         known = state.wellness.get(member_id, Wellness(state.now_ms))
         state.wellness[member_id] = replace(known, well_ms=state.now_ms)
 

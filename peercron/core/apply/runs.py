@@ -49,6 +49,7 @@ from peercron.core.placement.missing_job_classes import untried_members
 from peercron.core.placement.modes.parallel import shard_reason
 from peercron.core.placement.shard_actions import GIVEN_UP, due_actions, in_window, live_shards
 from peercron.core.queries.capacity import has_room_for, node_full, room_on
+from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.misfire_and_overlap import Admission, admission
 from peercron.core.queries.queue_item_runs import waits_in_queue
 from peercron.core.queries.retries import jittered_start_ms
@@ -343,7 +344,7 @@ def _start_shards(state: ClusterState, job: Job, run: Run) -> None:
 
 def _take_turn_of_shard(state: ClusterState, job: Job, shard: Run) -> None:
     """Start a shard on its node, or let it wait."""
-    member, definition = state.members.get(shard.member), shard.definition
+    member, definition = find_node(state, shard.member), shard.definition
     assert definition is not None, "a shard has a definition from its creation on"
     waits_for = held_up(state, job, shard) or node_full(state, definition, shard.member)
     if waits_for or member is None:
@@ -362,7 +363,7 @@ def shard_waits_for(state: ClusterState, shard: Run) -> str:
 
     Returns "" if the node has room, and also if the node is no longer a member.
     """
-    member, definition = state.members.get(shard.member), shard.definition
+    member, definition = find_node(state, shard.member), shard.definition
     assert definition is not None, "a shard has a definition from its creation on"
     if full := node_full(state, definition, shard.member):
         return full
@@ -494,6 +495,8 @@ def cancel(state: ClusterState, run: Run, reason: str) -> None:
         if run.live_attempt is None:
             state.contests.pop(run.id, None)
             settle(state, asked)
+        else:
+            state.touch_worker(run.live_attempt.member)
 
 
 @applies(CancelRun)

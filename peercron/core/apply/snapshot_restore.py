@@ -44,6 +44,7 @@ GROWING: Final = frozenset({"index", "now_ms", "last_token", "generation"})
 #: Fields that the snapshot does not replace: the counters above, and what belongs to the running cluster.
 KEPT: Final = GROWING | frozenset({
     "members", "seats", "removed", "former_names", "invitations", "drained",  # Members.
+    "workers", "removed_workers",  # Workers.
     "recoveries", "roster_revision",  # Forced recoveries, and the last change of the members.
     "level",  # The feature level that all members support.
     "results", "floors", "answers", "answer_keys", "answer_count", "answers_floor",  # Results for repeated requests.
@@ -185,6 +186,8 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     for name in (*taken(), *KEPT):
         setattr(state, name, getattr(restored, name))
     state.occupied = None
+    for worker_id in state.workers:
+        state.touch_worker(worker_id)
     state.job_order = None
     state.flow_graph = None
     state.key_orders = {}

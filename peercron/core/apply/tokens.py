@@ -8,7 +8,7 @@ from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.tokens import CreateToken, RevokeToken
-from peercron.core.limits import TOKEN_MS_MAX, TOKENS_MAX
+from peercron.core.limits import NAME_LENGTH_MAX, TOKEN_MS_MAX, TOKENS_MAX
 from peercron.core.model.tokens import DIGEST_BYTES, Scope, Token
 from peercron.core.names import is_valid_name
 from peercron.core.reasons import coded
@@ -31,7 +31,7 @@ def create_token(state: ClusterState, command: CreateToken) -> Verdict:
         del state.tokens[digest]
     scopes = tuple([scope for scope in Scope if scope in command.scopes])
     expires_ms = state.now_ms + command.ttl_ms if command.ttl_ms else 0
-    state.tokens[command.digest] = Token(command.name, scopes, state.now_ms, expires_ms)
+    state.tokens[command.digest] = Token(command.name, scopes, state.now_ms, expires_ms, command.group)
     state.record_event("token", "created", command.name, scopes=",".join(scopes))
     return Done(state.index, command.name)
 
@@ -58,7 +58,13 @@ def _flaw(command: CreateToken) -> str:
     if len(command.digest) != DIGEST_BYTES:
         return coded("token_digest", DIGEST_BYTES)
     if not command.scopes:
-        return coded("token_scopes", ", ".join(Scope))
+        return coded("token_scopes", ", ".join([scope for scope in Scope if scope is not Scope.WORKER]))
+    if Scope.WORKER in command.scopes and set(command.scopes) != {Scope.WORKER}:
+        return coded("worker_scope_alone")
+    if (Scope.WORKER in command.scopes) != bool(command.group):
+        return coded("worker_scope_group")
+    if command.group and not is_valid_name(command.group):
+        return coded("invalid_name", "group", NAME_LENGTH_MAX, command.group[:NAME_LENGTH_MAX])
     if not 0 <= command.ttl_ms <= TOKEN_MS_MAX:
         return coded("token_lifetime", TOKEN_MS_MAX // 86400000)
     return ""

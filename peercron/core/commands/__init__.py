@@ -29,6 +29,7 @@ from peercron.core.commands import (  # noqa: F401
     slice_mode,
     snapshot_restore,
     tokens,
+    workers,
 )
 from peercron.core.commands.declaration import COMMANDS, Command
 from peercron.core.model.idempotency import Once

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from peercron.core.commands.declaration import NAME, Bound, Command, command
 from peercron.core.model.tokens import DIGEST_BYTES, Scope
+from peercron.core.stored_format import since
 
 
-@command("create_token", since=2, bounds={"name": NAME, "digest": Bound(DIGEST_BYTES, "bytes")})
+@command("create_token", since=2, bounds={"name": NAME, "digest": Bound(DIGEST_BYTES, "bytes"), "group": NAME})
 class CreateToken(Command):
     """Create an access token. Once a token exists, clients need one to access the nodes.
 
@@ -20,6 +21,8 @@ class CreateToken(Command):
     scopes: tuple[Scope, ...]
     #: Lifetime of the token. 0: the token is valid until it is revoked.
     ttl_ms: int = 0
+    #: See `Token.group`.
+    group: str = since(4, default="")
 
 
 @command("revoke_token", since=2)

@@ -24,6 +24,7 @@ KINDS: Final[dict[str, tuple[str, ...]]] = {
         *("succeeded", "failed", "timed_out", "cancelled", "lost", "skipped", "missed"),
     ),
     "member": ("up", "down", "joined", "left", "invited", "drained", "undrained"),
+    "worker": ("up", "down", "joined", "left", "drained", "undrained"),
     "health": ("good", "bad"),
     "lock": ("lost",),
     "queue": ("dead_letter",),

@@ -132,6 +132,8 @@ class Definition:
     max_failures: MaxFailures | None = since(4, default=None)
     #: Mode parallel: the number of shards of a run, which any eligible node may take. 0: one shard per node.
     shards: int = since(4, default=0)
+    #: The groups of workers that run the job. Empty: the members run it.
+    workers: tuple[str, ...] = since(4, default=())
 
     @property
     def key(self) -> str:

@@ -7,10 +7,13 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from peercron.core.stored_format import since, values_since
+
 #: Length of a SHA-256 hash. Tokens are long and random, so this fast hash is safe for them.
 DIGEST_BYTES: Final = 32
 
 
+@values_since(worker=4)
 class Scope(StrEnum):
     """A set of permissions."""
 
@@ -19,6 +22,7 @@ class Scope(StrEnum):
     RUN = "run"
     JOBS = "jobs"
     ADMIN = "admin"
+    WORKER = "worker"
 
 
 #: Scope -> what a token with this scope may do, for help texts.
@@ -28,14 +32,16 @@ SCOPE_DESCRIPTIONS: Final[dict[Scope, str]] = {
     Scope.RUN: "run, cancel, retry, backfill, fail back, pause and resume existing jobs",
     Scope.JOBS: "define calendars, pools and jobs, which can run any command on the nodes",
     Scope.ADMIN: "do everything, including managing members and tokens, restoring snapshots and pausing the cluster",
+    Scope.WORKER: "add workers to one group, and nothing else",
 }
-#: Scope -> the scopes that it includes. Every scope includes `read`, because clients read what they change.
+#: Scope -> the scopes that it includes. All but `worker` include `read`, because clients read what they change.
 INCLUDED_SCOPES: Final[dict[Scope, frozenset[Scope]]] = {
     Scope.READ: frozenset({Scope.READ}),
     Scope.DATA: frozenset({Scope.READ, Scope.DATA}),
     Scope.RUN: frozenset({Scope.READ, Scope.RUN}),
     Scope.JOBS: frozenset({Scope.READ, Scope.RUN, Scope.JOBS}),
-    Scope.ADMIN: frozenset(Scope),
+    Scope.ADMIN: frozenset(Scope) - {Scope.WORKER},
+    Scope.WORKER: frozenset({Scope.WORKER}),
 }
 
 
@@ -46,6 +52,8 @@ class Token:
     created_ms: int
     #: From this instant on, the token is invalid. 0: the token is valid until it is revoked.
     expires_ms: int = 0
+    #: With scope worker: the group that the workers join. Empty with all other scopes.
+    group: str = since(4, default="")
 
     def alive(self, now_ms: int) -> bool:
         return not self.expires_ms or now_ms < self.expires_ms

@@ -27,6 +27,7 @@ from peercron.core.placement.result import Choice, joined_names
 from peercron.core.placement.shard_actions import SHARED
 from peercron.core.placement.suspect_members import trusted_for
 from peercron.core.queries.capacity import has_room_for, node_full
+from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.reasons import coded
 from peercron.core.struct_rows import replace
 
@@ -56,7 +57,7 @@ def choose(state: ClusterState, job: Job, run: Run) -> Choice:
     """Choose the member for the run's next attempt, or say what the run waits for."""
     job = _job_for_placement(job, run)
     online = _online(state, job, run)
-    if not online and (pinned := state.members.get(run.member)):
+    if not online and (pinned := find_node(state, run.member)):
         reason = ineligibility(state, job.definition, pinned)
         name = pinned.info.name
         return Choice(None, coded("waits_for_node_because", name, reason) if reason else coded("waits_for_node", name))
@@ -91,7 +92,7 @@ def members_to_wait_for(state: ClusterState, job: Job, run: Run) -> tuple[str, .
     """
     definition = run.definition or job.definition
     if run.is_pinned_shard:
-        full = run.member in state.members and not has_room_for(state, run.id, run.member)
+        full = find_node(state, run.member) is not None and not has_room_for(state, run.id, run.member)
         return (run.member,) if full and not node_full(state, definition, run.member) else ()
     return choose(state, job, run).busy if run.parent or definition.mode in MODES else ()
 
@@ -120,7 +121,7 @@ def _online(state: ClusterState, job: Job, run: Run) -> list[Member]:
     member was removed from the cluster, any eligible member can take the run.
     """
     online = eligible(state, job.definition)
-    return [member for member in online if member.info.id == run.member] if run.member in state.members else online
+    return [member for member in online if member.info.id == run.member] if find_node(state, run.member) else online
 
 
 def placeable(state: ClusterState, job: Job, run: Run) -> bool:

@@ -6,12 +6,15 @@ from dataclasses import replace
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.expressions.node_filter import matches
+from peercron.core.feature_level import LEVEL, level_of
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import Member, Role
 from peercron.core.model.policies import Concurrency, Losers, Mode
 from peercron.core.model.runs import Run
+from peercron.core.model.workers import Worker
 from peercron.core.queries.capacity import node_full
 from peercron.core.queries.health_checks import health_problem
+from peercron.core.queries.workers import nodes_for
 from peercron.core.reasons import coded
 
 #: From this feature level on, members that have reached the job's limit per node also get a shard of a new run. The
@@ -34,7 +37,7 @@ def eligible(state: ClusterState, definition: Definition) -> list[Member]:
     """
     if state.stage is not None and state.stage.ending:
         return []
-    return [member for member in state.members.values() if not ineligibility(state, definition, member)]
+    return [member for member in nodes_for(state, definition) if not ineligibility(state, definition, member)]
 
 
 def eligible_for_shards(state: ClusterState, definition: Definition) -> list[Member]:
@@ -89,13 +92,33 @@ def _why_no_candidate(state: ClusterState, definition: Definition, member: Membe
 
     A candidate is a member whose role runs jobs, and that matches the job's `nodes` and `where` settings.
     """
-    seat = state.seats.get(member.info.id)
-    if not (seat.runs_jobs if seat else member.info.role is Role.VOTER):
-        return coded("not_a_voter")
-    if state.seats and seat is None:
-        return coded("not_a_member")
+    if (
+        reason := _why_not_worker(definition, member)
+        if isinstance(member, Worker)
+        else _why_not_member(state, definition, member)
+    ):
+        return reason
     if definition.nodes and member.info.name not in definition.nodes:
         return coded("not_in_nodes")
     if definition.where and not matches(definition.where, member.info):
         return coded("not_in_where")
+    return ""
+
+
+def _why_not_member(state: ClusterState, definition: Definition, member: Member) -> str:
+    if definition.workers:
+        return coded("only_on_workers")
+    seat = state.seats.get(member.info.id)
+    if not (seat.runs_jobs if seat else member.info.role is Role.VOTER):
+        return coded("not_a_voter")
+    return coded("not_a_member") if state.seats and seat is None else ""
+
+
+def _why_not_worker(definition: Definition, worker: Worker) -> str:
+    if worker.group not in definition.workers:
+        return coded("not_in_workers")
+    if worker.removed:
+        return coded("worker_removed")
+    if worker.info.level < LEVEL and worker.info.level < level_of(definition):
+        return coded("worker_too_old", worker.info.version)
     return ""

@@ -29,7 +29,7 @@ from peercron.core.placement.failure_budget import is_over_budget, outcome_by_bu
 from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL, shard_name, substitute, success_without
 from peercron.core.queries.capacity import ROOM_LEVEL
 from peercron.core.queries.health_checks import health_problem
-from peercron.core.queries.member_names_and_sessions import name_to_store
+from peercron.core.queries.member_names_and_sessions import find_node, name_to_store
 from peercron.core.queries.retries import node_awaited_until_ms
 from peercron.core.reasons import coded
 
@@ -227,7 +227,7 @@ def members_of(state: ClusterState, run: Run) -> set[str]:
 
 def shard_problem(state: ClusterState, definition: Definition, shard: Run) -> str:
     """Return why the shard's member cannot run the shard, or "" if it can."""
-    member = state.members.get(shard.member)
+    member = find_node(state, shard.member)
     if member is None:
         return coded("shard_node_removed")
     reason = exclusion(state, definition, member) or health_problem(state, definition, member)

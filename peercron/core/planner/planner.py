@@ -89,7 +89,7 @@ class Planner:
         """
         self._state = state
         self._leading_since_ms = leading_since_ms
-        state.changed_jobs = {}
+        state.changed_jobs, state.changed_groups = {}, {}
         self._roster_revision = state.roster_revision
         self._now_ms = state.now_ms
         #: Slots that become due before `_gathers_until_ms` wait until then, and are fired together.
@@ -119,7 +119,7 @@ class Planner:
 
     def close(self) -> None:
         """Stop observing the state."""
-        self._state.changed_jobs = None
+        self._state.changed_jobs = self._state.changed_groups = None
         self._locks.close()
         self._queues.close()
 
@@ -152,7 +152,8 @@ class Planner:
         self._examine_runs([each for run_id in live for each in with_shards(self._state, run_id)])
         self._locks.observe()
         self._queues.observe()
-        if self._roster_revision != self._state.roster_revision:
+        groups, self._state.changed_groups = self._state.changed_groups, {}
+        if groups or self._roster_revision != self._state.roster_revision:
             self._roster_revision = self._state.roster_revision
             self._unseen_runs = _runs_to_examine(self._state)
             self._queues.examine_all()
@@ -192,6 +193,7 @@ class Planner:
             self._unseen_jobs
             or self._unseen_runs
             or state.changed_jobs
+            or state.changed_groups
             or self._roster_revision != state.roster_revision
         ):
             return state.now_ms

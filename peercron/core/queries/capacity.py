@@ -15,6 +15,7 @@ from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import HttpTask, TcpTask
 from peercron.core.queries.locks import waiter_id_of
+from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.reasons import coded
 
 #: From this feature level on, a member gets no more attempts than it has room for.
@@ -97,7 +98,7 @@ def places_left(state: ClusterState, member_id: str) -> int:
 
     The result is negative if the setting was lowered below the number of live attempts.
     """
-    member = state.members.get(member_id)
+    member = find_node(state, member_id)
     most = NODE_RUNS_MAX if member is None else member.info.runs_max
     return most - len(state.live_attempts.get(member_id, ()))
 

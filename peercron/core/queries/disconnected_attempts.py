@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, Run
-from peercron.core.queries.member_names_and_sessions import has_open_session
+from peercron.core.queries.member_names_and_sessions import has_open_session, node_of
 
 #: From this feature level on, an attempt can outlive its session.
 LOST_AFTER_LEVEL = 4
@@ -35,6 +35,6 @@ def moves_at_ms(state: ClusterState, attempt: Attempt, lease_ms: int = 0) -> int
     The leader waits for `lease_ms` and the attempt's `lost_after`, on its own clock. A new leader starts this count
     again, so the returned instant can lie in the past.
     """
-    member = state.members[attempt.member]
+    member = node_of(state, attempt.member)
     ended_ms = member.expired_ms if member.session == attempt.session else None
     return (member.opened_ms if ended_ms is None else ended_ms) + lease_ms + attempt.lost_after_ms

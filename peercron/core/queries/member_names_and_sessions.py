@@ -1,19 +1,34 @@
-"""Members: their names and sessions."""
+"""Members and workers: their names and sessions."""
 
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.members import Member
 
 #: From this feature level on, the state keeps the names of removed members, and stored reasons use these names.
 NAMES_LEVEL = 3
 
 
+def find_node(state: ClusterState, node_id: str) -> Member | None:
+    """Return the member or the worker with this id, or None."""
+    return state.members.get(node_id) or state.workers.get(node_id)
+
+
+def node_of(state: ClusterState, node_id: str) -> Member:
+    """Return the member or the worker with this id. It must exist, as the node of every live attempt does."""
+    return state.members.get(node_id) or state.workers[node_id]
+
+
 def name_of(state: ClusterState, member_id: str) -> str:
-    """Return the name of a member or a removed member. If the name is not known, return the id."""
-    member, seat = state.members.get(member_id), state.seats.get(member_id)
+    """Return the name of a member or a worker, also of a removed one. If the name is not known, return the id."""
+    member, seat = find_node(state, member_id), state.seats.get(member_id)
     if member is not None:
         return member.info.name
-    return seat.name if seat is not None else state.former_names.get(member_id, member_id)
+    return (
+        seat.name
+        if seat is not None
+        else state.former_names.get(member_id) or state.removed_workers.get(member_id, member_id)
+    )
 
 
 def name_to_store(state: ClusterState, member_id: str) -> str:
@@ -25,6 +40,6 @@ def name_to_store(state: ClusterState, member_id: str) -> str:
 
 
 def has_open_session(state: ClusterState, member_id: str, session: int) -> bool:
-    """Return whether the member has an open session with this number."""
-    member = state.members.get(member_id)
+    """Return whether the member or worker has an open session with this number."""
+    member = find_node(state, member_id)
     return member is not None and member.open and member.session == session

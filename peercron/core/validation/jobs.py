@@ -20,6 +20,7 @@ from peercron.core.limits import (
     EXPRESSION_LENGTH_MAX,
     EXPRESSIONS_PER_JOB_MAX,
     FAILURES_ALLOWED_MAX,
+    GROUPS_PER_JOB_MAX,
     INSTANT_MS_MAX,
     JITTER_MS_MAX,
     KEEP_MS_MIN,
@@ -74,6 +75,7 @@ def flaw(definition: Definition, level: int = JOB_NAMES_LEVEL) -> str:
         or _flaw_of_trigger(definition.trigger)
         or _flaw_of_dates(definition.trigger)
         or flaw_of_task(definition.task)
+        or _flaw_of_workers(definition)
         or _flaw_of_policies(definition, level)
         or _flaw_of_slices(definition)
     )
@@ -318,6 +320,24 @@ def _flaw_of_shards(definition: Definition) -> str:
     if definition.queue or definition.overlap is Overlap.ALLOW:
         return coded("shards_side_by_side", "queue" if definition.queue else 'overlap = "allow"')
     return ""
+
+
+def _flaw_of_workers(definition: Definition) -> str:
+    groups, mode = definition.workers, definition.mode
+    if not groups:
+        return ""
+    if len(groups) > GROUPS_PER_JOB_MAX or len(set(groups)) < len(groups):
+        return coded("invalid_workers", GROUPS_PER_JOB_MAX)
+    if (invalid := next((group for group in groups if not is_valid_name(group)), None)) is not None:
+        return _invalid_name("workers", invalid)
+    if mode in {Mode.SLICE, Mode.CONTEND}:
+        return coded("workers_with_slice" if mode is Mode.SLICE else "workers_with_contend")
+    if definition.sync:
+        return coded("workers_with_sync")
+    if mode in {Mode.TURNS, Mode.STANDBY} and not definition.nodes:
+        return coded("workers_need_nodes", mode.value, MEMBERS_MAX)
+    by_peers = next((check for check in definition.checks if check.by_peers), None)
+    return "" if by_peers is None else coded("workers_with_peer_check", by_peers.name[:NAME_LENGTH_MAX])
 
 
 def _flaw_of_nodes(definition: Definition) -> str:

@@ -13,6 +13,7 @@ from peercron.core.model.health_checks import TRIGGER_CHECK, FileProbe
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.triggers import ProbeTrigger
+from peercron.core.queries.member_names_and_sessions import node_of
 from peercron.core.reasons import coded
 
 
@@ -40,7 +41,7 @@ def _run_on_change(state: ClusterState, job: Job, trigger: ProbeTrigger, observe
     if not isinstance(trigger.check.probe, FileProbe):
         run_on_event(state, job, coded("cause_probe_good" if trigger.well else "cause_probe_bad"))
         return
-    path, node = trigger.check.probe.path, state.members[observer].info.name
+    path, node = trigger.check.probe.path, node_of(state, observer).info.name
     code = "cause_file_appeared" if trigger.well else "cause_file_disappeared"
     # In mode single, the job runs on the node that noticed the event. The other modes choose nodes as usual.
     member = observer if job.definition.mode is Mode.SINGLE else ""

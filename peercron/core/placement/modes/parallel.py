@@ -15,6 +15,7 @@ from peercron.core.placement.modes.single import hash_weight, live_attempts_on
 from peercron.core.queries.capacity import node_full
 from peercron.core.queries.health_checks import health_problem
 from peercron.core.queries.member_names_and_sessions import name_to_store
+from peercron.core.queries.workers import nodes_for
 from peercron.core.reasons import coded
 
 #: From this feature level on, a shard that was lost with its member can run again.
@@ -37,7 +38,9 @@ def shard_members(state: ClusterState, definition: Definition, run: Run, candida
     if definition.max_failures is None:
         return _chosen(state, definition, run, candidates)
     offline = (
-        [] if definition.count else [each for each in state.members.values() if _is_missed(state, definition, each)]
+        []
+        if definition.count
+        else [each for each in nodes_for(state, definition) if _is_missed(state, definition, each)]
     )
     members = _chosen(state, definition, run, [*candidates, *offline])
     return members if definition.order else sorted(members, key=lambda member: member.info.name)
@@ -71,7 +74,7 @@ def absent_nodes(state: ClusterState, definition: Definition, present: Sequence[
     absent: dict[str, str] = dict.fromkeys(named, coded("node_name_unknown"))
     if not (named or definition.where):  # a node that has never had a session has no tags for `where`
         absent |= {seat.name: coded("session_closed") for seat in state.seats.values() if seat.runs_jobs and seat.name}
-    for member in state.members.values():
+    for member in nodes_for(state, definition):
         if is_candidate(state, definition, member) and (not named or member.info.name in named):
             why = exclusion(state, definition, member) or health_problem(state, definition, member)
             absent[member.info.name] = why or coded("node_lacks_class")
@@ -119,7 +122,7 @@ def substitute(state: ClusterState, definition: Definition, shard: Run, taken: C
         return ""
     free = [
         member
-        for member in state.members.values()
+        for member in nodes_for(state, definition)
         if member.info.id not in taken
         and not exclusion(state, definition, member)
         and not health_problem(state, definition, member)

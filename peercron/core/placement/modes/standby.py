@@ -18,6 +18,8 @@ from peercron.core.placement.eligibility import eligible
 from peercron.core.placement.fail_back_delay import health_history, hold_ms
 from peercron.core.placement.result import Choice, joined_names, preferred_members
 from peercron.core.queries.job_nodes import roster
+from peercron.core.queries.member_names_and_sessions import find_node
+from peercron.core.queries.workers import nodes_for
 from peercron.core.reasons import coded, joined
 
 #: From this feature level on, a retry with `on = "same_node"` runs on the node of the failed attempt, even if the job
@@ -55,7 +57,7 @@ def suspect_incumbent(state: ClusterState, job: Job) -> Member | None:
 
     A job without an eligible incumbent belongs to the first eligible member in its order.
     """
-    if not any(member.suspect for member in state.members.values()):
+    if not any(member.suspect for member in nodes_for(state, job.definition)):
         return None
     order = in_order(state, job.definition, eligible(state, job.definition))
     active = incumbent_of(state, job, order) or next(iter(order), None)
@@ -65,7 +67,7 @@ def suspect_incumbent(state: ClusterState, job: Job) -> Member | None:
 def _first_or_takeover(state: ClusterState, job: Job, order: Sequence[Member]) -> tuple[Member, str]:
     first = order[0]
     before = state.incumbents.get(job.uid)
-    known = state.members.get(before.member) if before else None
+    known = find_node(state, before.member) if before else None
     if before is None:
         return first, coded("standby_first", joined_names(order))
     return first, coded("standby_takeover", known.info.name if known else before.member)

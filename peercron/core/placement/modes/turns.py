@@ -11,6 +11,7 @@ from peercron.core.model.placement_history import Place
 from peercron.core.model.runs import Run
 from peercron.core.placement.eligibility import may_run
 from peercron.core.placement.result import Choice, preferred_members
+from peercron.core.queries.workers import nodes_for
 from peercron.core.reasons import coded
 
 
@@ -33,7 +34,7 @@ def turn_order(state: ClusterState, job: Job) -> tuple[Place, ...]:
     rotation. A member that misses its turn because of a health check or a limit keeps its place, and gets the next run
     that it can take.
     """
-    here = {m.info.id: m.session for m in state.members.values() if may_run(state, m, job.definition)}
+    here = {m.info.id: m.session for m in nodes_for(state, job.definition) if may_run(state, m, job.definition)}
     stayed = [place for place in state.turns.get(job.uid, ()) if here.get(place.member) == place.session]
     known = {place.member for place in stayed}
     joining = [Place(member_id, session) for member_id, session in here.items() if member_id not in known]

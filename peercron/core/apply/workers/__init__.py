@@ -1,0 +1,1 @@
+"""Workers: their rows, their sessions and their reports."""

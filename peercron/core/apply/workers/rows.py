@@ -1,0 +1,49 @@
+"""Stores and drops the rows of workers, and keeps their lookup tables up to date."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from peercron.core.apply.health_results import drop_results_about
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import NAME_LENGTH_MAX
+from peercron.core.model.workers import Worker
+from peercron.core.queries.workers import add_to_index, remove_from_index, worker_named
+
+
+def store(state: ClusterState, worker: Worker) -> None:
+    """Store the row of a worker. Also call this after the worker was drained or undrained."""
+    before = state.workers.get(worker.info.id)
+    state.workers[worker.info.id] = worker
+    if state.worker_index is not None:
+        if before is not None:
+            remove_from_index(state.worker_index, before)
+        add_to_index(state, state.worker_index, worker)
+    state.touch_worker(worker.info.id)
+    state.touch_group(worker.group)
+
+
+def rename_worker(state: ClusterState, name: str, why: str) -> None:
+    """If a worker has this name, append `why` and the state index to its name, so that another node can have it."""
+    worker = worker_named(state, name)
+    if worker is None:
+        return
+    number = state.index
+    while worker_named(state, free := name[: NAME_LENGTH_MAX - len(f"-{why}-{number}")] + f"-{why}-{number}"):
+        number += 1
+    store(state, replace(worker, info=replace(worker.info, name=free)))
+
+
+def forget_if_gone(state: ClusterState, worker_id: str) -> None:
+    """Drop the rows of a removed or ephemeral worker if its session and its attempts have ended."""
+    worker = state.workers.get(worker_id)
+    if worker is None or worker.open or worker_id in state.live_attempts or not (worker.removed or worker.ephemeral):
+        return
+    state.touch_worker(worker_id)
+    state.touch_group(worker.group)
+    del state.workers[worker_id]
+    if state.worker_index is not None:
+        remove_from_index(state.worker_index, worker)
+    drop_results_about(state, worker_id)
+    for table in (state.drained, state.wellness, state.lacking):
+        table.pop(worker_id, None)

@@ -1,0 +1,173 @@
+"""Sessions of workers, and how workers join and are removed. Their attempts end as those of members do."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from peercron.core.apply.declaration import applies
+from peercron.core.apply.disconnected_attempts import adopt, lose_or_disconnect
+from peercron.core.apply.health_results import drop_passing_results_of_member, drop_results_of_session
+from peercron.core.apply.placement_history import note_ended, note_opened
+from peercron.core.apply.workers.rows import forget_if_gone, rename_worker, store
+from peercron.core.cluster_state import ClusterState
+from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
+from peercron.core.commands.workers import OpenWorkerSession, RemoveWorker
+from peercron.core.limits import REMOVED_WORKERS_KEPT, WORKER_LEASE_MS_MAX, WORKER_LEASE_MS_MIN, WORKERS_MAX
+from peercron.core.model.tokens import DIGEST_BYTES, Token
+from peercron.core.model.workers import Worker
+from peercron.core.names import is_valid_worker_id
+from peercron.core.queries.workers import worker_named
+from peercron.core.reasons import coded
+from peercron.core.validation.members import flaw_of_info
+
+
+@applies(OpenWorkerSession)
+def open_worker_session(state: ClusterState, command: OpenWorkerSession) -> Verdict:
+    """Open the session of a worker. Returns the session's number."""
+    info, known, token = command.info, state.workers.get(command.info.id), _token(state, command)
+    if (refused := _flaw(state, command) or _stranger(state, command, known, token)) is not None:
+        return refused
+    if known is not None and known.open and (known.session, known.info) == (command.session, info):
+        return Done(state.index, command.session)
+    group, token_name = (known.group, known.token_name) if known else (token.group, token.name) if token else ("", "")
+    if (refused := _old_session(state, command, known) or _no_place(state, command, group)) is not None:
+        return refused
+    _take_name(state, command)
+    opened = Worker(
+        *(info, command.session, True, state.now_ms),
+        group=group,
+        key_digest=command.key_digest,
+        token_name=token_name,
+        lease_ms=command.lease_ms,
+        ephemeral=command.ephemeral,
+    )
+    # Open the new session first: this worker may be the only one that can take over the runs of its old session.
+    store(state, opened)
+    if known is None:
+        _record_join(state, opened)
+    state.record_event("worker", "up", info.name, group=group, session=command.session, version=info.version)
+    note_opened(state, opened, known)
+    drop_passing_results_of_member(state, info.id)
+    state.lacking.pop(info.id, None)
+    if known is not None:
+        adopt(state, opened, command.adopt)
+        lose_or_disconnect(state, known, coded("session_replaced", known.session, info.name), successor=info)
+    return Done(state.index, command.session)
+
+
+def end_session(state: ClusterState, worker: Worker) -> None:
+    """End the open session of a worker."""
+    info = worker.info
+    store(state, replace(worker, open=False, expired_ms=state.now_ms, stopping=False, suspect=False))
+    state.record_event("worker", "down", info.name, group=worker.group, session=worker.session)
+    note_ended(state, worker)
+    drop_results_of_session(state, info.id)
+    state.lacking.pop(info.id, None)
+    lose_or_disconnect(state, worker, coded("session_expired", worker.session, info.name), successor=None)
+    forget_if_gone(state, info.id)
+
+
+@applies(RemoveWorker)
+def remove_worker(state: ClusterState, command: RemoveWorker) -> Verdict:
+    """Remove a worker. Returns its name."""
+    worker = state.workers.get(command.member)
+    if worker is None:
+        return refuse(state.index, Refusal.NOT_FOUND, "no_worker", command.member)
+    if not worker.removed:
+        _remove(state, worker)
+    return Done(state.index, worker.info.name)
+
+
+def _remove(state: ClusterState, worker: Worker) -> None:
+    store(state, replace(worker, removed=True))
+    state.removed_workers[worker.info.id] = worker.info.name
+    if len(state.removed_workers) > REMOVED_WORKERS_KEPT:
+        del state.removed_workers[next(iter(state.removed_workers))]
+    state.record_event("worker", "left", worker.info.name, group=worker.group)
+    forget_if_gone(state, worker.info.id)
+
+
+def _take_name(state: ClusterState, command: OpenWorkerSession) -> None:
+    """Remove the worker whose name the new one takes. A host that was drained before its reinstallation stays so."""
+    other = worker_named(state, command.info.name)
+    if other is None or other.info.id == command.info.id:
+        return
+    if not other.removed:
+        if other.info.id in state.drained and not other.ephemeral:
+            state.drained[command.info.id] = state.index
+        _remove(state, other)
+    rename_worker(state, command.info.name, "removed")  # so that `confirm-down` can tell the two hosts apart
+
+
+def _record_join(state: ClusterState, worker: Worker) -> None:
+    name = worker.info.name
+    state.record_event("worker", "joined", name, group=worker.group, token=worker.token_name)
+    if state.event_log is not None:
+        by = f"token {worker.token_name}"
+        state.event_log.audit.add(state.index, state.now_ms, "add_worker", name, by, is_data=worker.ephemeral)
+
+
+def _token(state: ClusterState, command: OpenWorkerSession) -> Token | None:
+    """Return the valid worker token that the worker has shown, or None."""
+    token = state.tokens.get(command.token_digest)
+    return token if token is not None and token.group and token.alive(state.now_ms) else None
+
+
+def _flaw(state: ClusterState, command: OpenWorkerSession) -> Refused | None:
+    worker_id = command.info.id
+    if flaw := flaw_of_info(command.info, command.session):
+        return Refused(state.index, Refusal.INVALID, flaw)
+    is_of_member = any(worker_id in ids for ids in (state.members, state.seats, state.removed, state.former_names))
+    if is_of_member or not is_valid_worker_id(worker_id):
+        return refuse(state.index, Refusal.INVALID, "invalid_worker_id", worker_id)
+    if len(command.key_digest) != DIGEST_BYTES:
+        return refuse(state.index, Refusal.INVALID, "token_digest", DIGEST_BYTES)
+    if not WORKER_LEASE_MS_MIN <= command.lease_ms <= WORKER_LEASE_MS_MAX:
+        return refuse(state.index, Refusal.INVALID, "ms_range", "lease", WORKER_LEASE_MS_MIN, WORKER_LEASE_MS_MAX)
+    return None
+
+
+def _stranger(
+    state: ClusterState, command: OpenWorkerSession, known: Worker | None, token: Token | None
+) -> Refused | None:
+    """Return why neither the key nor the token admits the worker, or None."""
+    info = command.info
+    if known is not None and known.key_digest != command.key_digest:
+        return refuse(state.index, Refusal.WIPED, "worker_key_differs", info.id)
+    if info.id in state.removed_workers or (known is not None and known.removed):
+        return refuse(state.index, Refusal.REMOVED, "worker_was_removed", info.name)
+    if known is None and token is None:
+        return refuse(state.index, Refusal.REMOVED, "worker_needs_token", info.name)
+    if known is not None and token is not None and token.group != known.group:
+        return refuse(state.index, Refusal.INVALID, "worker_of_other_group", info.name, known.group, token.group)
+    return None
+
+
+def _old_session(state: ClusterState, command: OpenWorkerSession, known: Worker | None) -> Refused | None:
+    session = command.session
+    if known is None or session > known.session:
+        return None
+    if session < known.session:
+        return refuse(state.index, Refusal.STALE_SESSION, "session_older", session, known.info.name, known.session)
+    if known.open:
+        return refuse(state.index, Refusal.CONFLICT, "session_details", session, known.info.name)
+    return refuse(state.index, Refusal.STALE_SESSION, "session_has_expired", session, known.info.name)
+
+
+def _no_place(state: ClusterState, command: OpenWorkerSession, group: str) -> Refused | None:
+    """Return why the worker cannot have its name or a row, or None."""
+    name, is_new = command.info.name, command.info.id not in state.workers
+    of_members = [member.info.name for member in state.members.values()]
+    of_members += [seat.name for seat in state.seats.values()] + [each.name for each in state.invitations.values()]
+    if name in of_members:
+        return refuse(state.index, Refusal.CONFLICT, "name_of_member", name)
+    other = worker_named(state, name)
+    if other is not None and other.info.id != command.info.id and not other.removed:
+        if other.group != group:
+            return refuse(state.index, Refusal.CONFLICT, "name_in_other_group", name)
+        if other.open:
+            return refuse(state.index, Refusal.NOT_READY, "name_of_online_worker", name)
+    frees_row = other is not None and not other.open and other.info.id not in state.live_attempts
+    if is_new and len(state.workers) - frees_row >= WORKERS_MAX:
+        return refuse(state.index, Refusal.LIMIT, "too_many_workers", WORKERS_MAX)
+    return None

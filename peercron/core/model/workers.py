@@ -1,0 +1,42 @@
+"""Workers: nodes that run the jobs of their group, and hold neither a vote nor the log."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from peercron.core.model.members import Member
+from peercron.core.stored_format import since
+
+
+@dataclass(frozen=True, slots=True)
+class Worker(Member):
+    """A worker and its last session. Sessions and attempts follow the same rules as those of members.
+
+    The row is stored with the fields of `Member` first. So a new field of `Member` would move the fields below.
+    """
+
+    #: Only jobs that name this group in `workers` run here. It comes from the token with which the worker has joined.
+    group: str = since(4, default="")
+    #: SHA-256 of the key in the worker's data directory.
+    key_digest: bytes = since(4, default=b"")
+    #: Name of the token with which the worker has joined.
+    token_name: str = since(4, default="")
+    #: Length of the session's lease. Every leader uses this value.
+    lease_ms: int = since(4, default=0)
+    #: True: the worker is not expected back. Its row goes when its session and its attempts have ended.
+    ephemeral: bool = since(4, default=False)
+    #: True: the worker was removed or replaced, and its key is invalid. Its row stays only until its session and its
+    #: attempts have ended.
+    removed: bool = since(4, default=False)
+
+
+@dataclass(slots=True)
+class WorkerIndex:
+    """Lookup tables for `ClusterState.workers`. They follow from the rows alone, so they are not replicated."""
+
+    #: Name -> id.
+    by_name: dict[str, str] = field(default_factory=dict)
+    #: Group -> sorted ids of its workers (absent: none).
+    groups: dict[str, list[str]] = field(default_factory=dict)
+    #: Group -> sorted ids of its workers that get new work (absent: none); see `queries.workers.gets_work`.
+    available: dict[str, list[str]] = field(default_factory=dict)

@@ -1,0 +1,73 @@
+"""Finds workers by name and by group, without examining the others."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections.abc import Iterable, Sequence
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Definition
+from peercron.core.model.members import Member
+from peercron.core.model.workers import Worker, WorkerIndex
+
+
+def worker_index(state: ClusterState) -> WorkerIndex:
+    """Return the lookup tables of the workers. Callers must not change them."""
+    if state.worker_index is None:
+        state.worker_index = index_all(state)
+    return state.worker_index
+
+
+def index_all(state: ClusterState) -> WorkerIndex:
+    """Build the lookup tables from the rows."""
+    index = WorkerIndex()
+    for worker in state.workers.values():
+        add_to_index(state, index, worker)
+    return index
+
+
+def add_to_index(state: ClusterState, index: WorkerIndex, worker: Worker) -> None:
+    index.by_name[worker.info.name] = worker.info.id
+    insort(index.groups.setdefault(worker.group, []), worker.info.id)
+    if gets_work(state, worker):
+        insort(index.available.setdefault(worker.group, []), worker.info.id)
+
+
+def remove_from_index(index: WorkerIndex, worker: Worker) -> None:
+    del index.by_name[worker.info.name]
+    for table in (index.groups, index.available):
+        ids = table.get(worker.group, [])
+        at = bisect_left(ids, worker.info.id)
+        if ids[at : at + 1] == [worker.info.id]:
+            del ids[at]
+            if not ids:
+                del table[worker.group]
+
+
+def gets_work(state: ClusterState, worker: Worker) -> bool:
+    """Return whether the worker is online, and neither stopping nor drained nor removed."""
+    return worker.open and not (worker.stopping or worker.removed or worker.info.id in state.drained)
+
+
+def worker_named(state: ClusterState, name: str) -> Worker | None:
+    """Return the worker with this name. No two workers have the same name."""
+    return state.workers.get(worker_index(state).by_name.get(name, ""))
+
+
+def workers_of(state: ClusterState, groups: Iterable[str]) -> list[Worker]:
+    """Return all workers of these groups, group by group, in the order of their ids."""
+    ids = worker_index(state).groups
+    return [state.workers[worker_id] for group in groups for worker_id in ids.get(group, ())]
+
+
+def nodes_for(state: ClusterState, definition: Definition) -> Sequence[Member]:
+    """Return the nodes among which a job's nodes are found: the members, or the workers of the job's groups.
+
+    If the job names its workers in `order` or `nodes`, only these are returned.
+    """
+    if not definition.workers:
+        return list(state.members.values())
+    if names := definition.order or definition.nodes:
+        named = [worker_named(state, name) for name in names]
+        return [worker for worker in named if worker is not None and worker.group in definition.workers]
+    return workers_of(state, definition.workers)
