@@ -11,7 +11,7 @@ from peercron.clock import Clock
 from peercron.core.commands.runs import ExtendAttempt
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.queries.disconnected_attempts import is_disconnected
-from peercron.core.reconciler.lost_after import wanted_lost_after_ms
+from peercron.core.reconciler.lost_after import lost_after_range
 from peercron.errors import ProposalError
 from peercron.execution.interfaces import Executor
 from peercron.node.proposals import Submit
@@ -120,7 +120,7 @@ class AttemptExtensions:
         return run if attempt is not None and attempt.token == key[1] else None
 
     def _wanted_ms(self, run: Run, age_ms: int) -> int:
-        return min(self._most_ms, wanted_lost_after_ms(self._machine.state, run, age_ms, restarts=self.restarts))
+        return min(self._most_ms, lost_after_range(self._machine.state, run).wanted_ms(age_ms, restarts=self.restarts))
 
     def _age_ms(self, extension: _Extension, run: Run) -> int:
         if extension.started_s is not None:

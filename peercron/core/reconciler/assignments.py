@@ -9,8 +9,10 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.core.placement.shard_actions import at_barrier
+from peercron.core.queries.capacity import is_repeatable_call
 from peercron.core.queries.member_names_and_sessions import has_open_session
 from peercron.core.reasons import words
+from peercron.core.reconciler.lost_after import LostAfterRange, lost_after_range
 
 CANCELLED = "cancelled"
 
@@ -26,6 +28,18 @@ class Assignment(NamedTuple):
     cancel_reason: str
     #: True: the attempt must wait at a barrier for the other shards of its run.
     waits: bool
+
+
+class AttemptTerms(NamedTuple):
+    """The facts about a live attempt that its node needs to report and to extend it."""
+
+    #: The committed `lost_after`, and the values that the node may ask for.
+    lost_after_ms: int
+    wanted: LostAfterRange
+    #: None: the state has no start yet.
+    started_ms: int | None
+    #: True: it is an HTTP or TCP call that is made again if it is lost.
+    is_repeatable_call: bool
 
 
 class Assignments(NamedTuple):
@@ -66,6 +80,19 @@ def attempt_rows(state: ClusterState, run_id: str) -> AttemptRows:
     assert attempt is not None, "each run in state.live_attempts has a live attempt"
     assert definition is not None, "a run has a definition from its first attempt on"
     return AttemptRows(run, attempt, definition)
+
+
+def attempt_terms(state: ClusterState, run: Run) -> AttemptTerms:
+    """Return the terms of a run's live attempt."""
+    attempt = run.attempts[-1]
+    return AttemptTerms(
+        attempt.lost_after_ms, lost_after_range(state, run), attempt.started_ms, is_repeatable_call(run)
+    )
+
+
+def is_stopping(state: ClusterState, node_id: str) -> bool:
+    """Return whether the node's session is marked as stopping."""
+    return state.members[node_id].stopping
 
 
 def _held(state: ClusterState, member_id: str, session: int) -> dict[str, int]:

@@ -5,7 +5,7 @@ A large value saves the attempt's work in an outage. It also delays the failover
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition
@@ -26,28 +26,42 @@ AFTER_LOSSES_MS: Final = 30_000
 RESTART_MS: Final = 60_000
 
 
-def wanted_lost_after_ms(state: ClusterState, run: Run, age_ms: int, *, restarts: bool = False) -> int:
-    """Return the value for the run's live attempt, which started `age_ms` ago. `restarts`: its node is restarting."""
+class LostAfterRange(NamedTuple):
+    """The values that an attempt may ask for. Within this range, its age decides."""
+
+    least_ms: int = 0
+    most_ms: int = 0
+
+    def wanted_ms(self, age_ms: int, *, restarts: bool = False) -> int:
+        """Return the value for an attempt that started `age_ms` ago. `restarts`: its node is restarting."""
+        by_age_ms = max([step_ms for step_ms in STEPS_MS if step_ms <= age_ms], default=0)
+        return min(self.most_ms, max(self.least_ms, by_age_ms, RESTART_MS if restarts else 0))
+
+
+def lost_after_range(state: ClusterState, run: Run) -> LostAfterRange:
+    """Return the range for the run's live attempt."""
     definition = run.definition
     assert definition is not None, "a run has a definition from its first attempt on"
     if state.level < LOST_AFTER_LEVEL or definition.mode is Mode.SLICE:
-        return 0
+        return LostAfterRange()
     if definition.lost_after_ms is not None:
-        wanted_ms = definition.lost_after_ms
+        least_ms = most_ms = definition.lost_after_ms
     elif definition.mode is Mode.STANDBY:
-        wanted_ms = 0  # the purpose of this mode is a quick takeover
+        return LostAfterRange()  # the purpose of this mode is a quick takeover
     else:
-        wanted_ms = max(_by_work_at_stake(state, run, definition, age_ms), RESTART_MS if restarts else 0)
-    return min(wanted_ms, definition.timeout_ms + definition.kill_grace_ms) if definition.timeout_ms else wanted_ms
+        least_ms, most_ms = _least_ms(state, run, definition), ONE_NODE_MS
+    if definition.timeout_ms:
+        most_ms = min(most_ms, definition.timeout_ms + definition.kill_grace_ms)
+    return LostAfterRange(min(least_ms, most_ms), most_ms)
 
 
-def _by_work_at_stake(state: ClusterState, run: Run, definition: Definition, age_ms: int) -> int:
+def _least_ms(state: ClusterState, run: Run, definition: Definition) -> int:
     if _has_one_node(state, run, definition):
         return ONE_NODE_MS
     if definition.guarantee is Guarantee.AT_MOST_ONCE:
         return AT_MOST_ONCE_MS
     losses = sum(each.state is AttemptState.LOST and each.started_ms is not None for each in run.attempts)
-    return max([AFTER_LOSSES_MS if losses >= LOSSES else 0, *(step_ms for step_ms in STEPS_MS if step_ms <= age_ms)])
+    return AFTER_LOSSES_MS if losses >= LOSSES else 0
 
 
 def _has_one_node(state: ClusterState, run: Run, definition: Definition) -> bool:

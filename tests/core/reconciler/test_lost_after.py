@@ -12,7 +12,7 @@ from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import AttemptState
-from peercron.core.reconciler.lost_after import wanted_lost_after_ms
+from peercron.core.reconciler.lost_after import lost_after_range
 from tests.core.builders import HOUR, NOW, done, info, only_run, put
 
 ONCE = {"guarantee": Guarantee.AT_MOST_ONCE}
@@ -30,7 +30,7 @@ def running(machine: str = "iron", **keys: object) -> ClusterState:
 
 
 def wanted_s(state: ClusterState, age_s: float = 0, *, restarts: bool = False) -> float:
-    return wanted_lost_after_ms(state, only_run(state), round(age_s * 1000), restarts=restarts) / 1000
+    return lost_after_range(state, only_run(state)).wanted_ms(round(age_s * 1000), restarts=restarts) / 1000
 
 
 def test_the_value_never_exceeds_the_work_at_stake() -> None:
@@ -63,7 +63,9 @@ def test_the_first_rule_that_fits_counts(keys: dict, young_s: int, old_s: int, r
 def test_mode_slice_and_older_levels_have_no_value() -> None:
     state = running(lost_after_ms=HOUR)
     run = only_run(state)
-    assert wanted_lost_after_ms(state, replace(run, definition=replace(run.definition, mode=Mode.SLICE)), HOUR) == 0
+    assert (
+        lost_after_range(state, replace(run, definition=replace(run.definition, mode=Mode.SLICE))).wanted_ms(HOUR) == 0
+    )
     state.level = 3
     assert wanted_s(state, 3_600) == 0
 
@@ -79,4 +81,4 @@ def test_a_run_that_has_lost_two_started_attempts_begins_higher(losses: int, sta
     state = running()
     run = only_run(state)
     lost = replace(run.attempts[0], state=AttemptState.LOST, started_ms=started_ms)
-    assert wanted_lost_after_ms(state, replace(run, attempts=(*[lost] * losses, *run.attempts)), 0) == value_ms
+    assert lost_after_range(state, replace(run, attempts=(*[lost] * losses, *run.attempts))).wanted_ms(0) == value_ms
