@@ -2,6 +2,9 @@
 
 asyncio's own server has no such limit, and reports a connection only after its handshake. With that server,
 unauthenticated clients could use up the file descriptors of this process.
+
+The answer to a client's first message is the costly step of a handshake. Only a few clients get it in one turn of the
+event loop, so that a burst of them delays no heartbeat. A handshake that waits for its client holds up no other one.
 """
 
 from __future__ import annotations
@@ -12,19 +15,37 @@ import socket
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Final
+from dataclasses import dataclass
+from typing import Final
 
 from peercron.net.tls.handshake_errors import reason_of, tls_errors
 
 log: logging.Logger = logging.getLogger(__name__)
 
 BACKLOG: Final = 1_024
-#: Maximum number of unfinished TLS handshakes. If one more client connects, the oldest handshake is cancelled.
+#: Maximum number of unfinished TLS handshakes. Further clients wait in the backlog until one ends or has stalled.
 OPENING_MAX: Final = 128
+#: A handshake has stalled when it has waited this long for its client. Then another client may take its place.
+STALLED_S: Final = 0.25
+#: In one turn of the event loop, at most this many connections are accepted, and this many handshakes begin.
+PER_TURN_MAX: Final = 4
 #: Maximum duration of a handshake.
 OPENING_S: Final = 5.0
 #: Pause after the system refused to accept a connection, for example because this process has too many open files.
 PAUSE_S: Final = 0.2
+
+
+@dataclass(slots=True)
+class _Opening:
+    """An accepted connection that is not set up yet."""
+
+    accepted: socket.socket
+    origin: str
+    #: When it began to wait for its client, by the clock of the event loop.
+    since_s: float
+    #: True: a transport owns the socket and will close it. An earlier close would let another connection reuse the
+    #: descriptor while the transport still reads from it.
+    has_transport: bool = False
 
 
 class Acceptor:
@@ -51,8 +72,10 @@ class Acceptor:
         self._plain_response = plain_response
         #: Listening socket -> the task that accepts its connections.
         self._accepting: dict[socket.socket, asyncio.Task[None]] = {}
-        #: Handshake task -> its accepted socket, for the handshakes that have not finished. Oldest first.
-        self._opening: dict[asyncio.Task[Any], socket.socket] = {}
+        #: The connections that are being set up, by their tasks.
+        self._opening: dict[asyncio.Task[None], _Opening] = {}
+        self._one_ended = asyncio.Event()
+        self._begins_in_turn = asyncio.Semaphore(PER_TURN_MAX)
 
     async def listen(self, host: str, port: int) -> None:
         """Start listening at this address, in addition to earlier ones. Raises OSError if it is not available."""
@@ -82,12 +105,15 @@ class Acceptor:
                 listening.close()
 
     async def _accept(self, listening: socket.socket) -> None:
-        refused = False
+        refused, in_turn = False, 0
         while True:
+            if len(self._opening) >= OPENING_MAX:
+                await _wait_until_readable(listening)
+                await self._make_room()
             try:
                 accepted, address = listening.accept()
             except BlockingIOError:
-                await _wait_for_connection(listening)
+                await _wait_until_readable(listening)
                 continue
             except ConnectionAbortedError:
                 continue
@@ -97,69 +123,100 @@ class Acceptor:
                 refused = True
                 await asyncio.sleep(PAUSE_S)
                 continue
-            refused = False
+            refused, in_turn = False, (in_turn + 1) % PER_TURN_MAX
             accepted.setblocking(False)
             if self._admit():
                 self._open(accepted, str(address[0]))
             else:
                 accepted.close()
-            await asyncio.sleep(0)  # let other tasks run while more connections are waiting
+            if not in_turn:
+                await asyncio.sleep(0)  # let other tasks run while more connections are waiting
+
+    async def _make_room(self) -> None:
+        """Wait until fewer than OPENING_MAX handshakes are unfinished. Cancel the one that has stalled the longest."""
+        loop = asyncio.get_running_loop()
+        while len(self._opening) >= OPENING_MAX:
+            task = min(self._opening, key=lambda each: self._opening[each].since_s)
+            stalls_in_s = self._opening[task].since_s + STALLED_S - loop.time()
+            if stalls_in_s <= 0 and not task.cancelling():
+                task.cancel()
+            self._one_ended.clear()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(stalls_in_s if stalls_in_s > 0 else None):
+                    await self._one_ended.wait()
 
     def _open(self, accepted: socket.socket, origin: str) -> None:
-        if len(self._opening) >= OPENING_MAX:
-            next(iter(self._opening)).cancel()
-        opening = self._open_tls if self._plain_response else self._handshake
-        task = asyncio.get_running_loop().create_task(opening(accepted, origin))
-        self._opening[task] = accepted
+        loop = asyncio.get_running_loop()
+        opening = _Opening(accepted, origin, loop.time())
+        task = loop.create_task(self._set_up(opening))
+        self._opening[task] = opening
         task.add_done_callback(self._opened)
 
-    async def _open_tls(self, accepted: socket.socket, origin: str) -> None:
-        """Do the TLS handshake on an accepted connection. If the client sent plain HTTP, send it `plain_response`."""
-        try:
-            # asyncio closes `accepted` if the handshake fails, so `plain_response` needs a copy of the socket.
-            copy = accepted.dup()
-        except OSError:
-            accepted.close()
-            return
-        with copy, suppress(OSError):
-            if await self._handshake(accepted, origin):
-                copy.send(self._plain_response)
-
-    async def _handshake(self, accepted: socket.socket, origin: str) -> bool:
-        """Set up an accepted connection. Returns True if its TLS handshake failed because the client sent HTTP."""
+    async def _set_up(self, opening: _Opening) -> None:
+        """Give the connection to its protocol. If TLS is required and the client sent HTTP, send `plain_response`."""
         tls = self._tls()
+        with suppress(OSError):  # also TimeoutError
+            if tls is not None:
+                await self._wait_for_turn(opening)
+            if not self._plain_response:
+                await self._handshake(opening, tls)
+                return
+            # asyncio closes the socket if the handshake fails, so `plain_response` needs a copy of it.
+            with opening.accepted.dup() as copy:
+                if await self._handshake(opening, tls):
+                    copy.send(self._plain_response)
+
+    async def _wait_for_turn(self, opening: _Opening) -> None:
+        """Wait for the client's first bytes, and then for a turn of the event loop in which the handshake may begin."""
+        loop = asyncio.get_running_loop()
+        async with asyncio.timeout(OPENING_S):
+            await _wait_until_readable(opening.accepted)
+        opening.since_s = loop.time()
+        await self._begins_in_turn.acquire()
+        loop.call_soon(self._begins_in_turn.release)
+        opening.since_s = loop.time()
+
+    async def _handshake(self, opening: _Opening, tls: ssl.SSLContext | None) -> bool:
+        """Set up an accepted connection. Returns True if its TLS handshake failed because the client sent HTTP."""
+
+        def protocol() -> asyncio.Protocol:
+            made = self._protocol()
+            opening.has_transport = True
+            return made
+
         try:
             with tls_errors():
                 await asyncio.get_running_loop().connect_accepted_socket(
-                    self._protocol, accepted, ssl=tls, ssl_handshake_timeout=OPENING_S if tls is not None else None
+                    protocol, opening.accepted, ssl=tls, ssl_handshake_timeout=OPENING_S if tls is not None else None
                 )
         except ssl.SSLError as error:
-            self._failed(origin, error)
+            self._failed(opening.origin, error)
             return error.reason == "HTTP_REQUEST"
         except OSError as error:
             log.debug("handshake_failed", extra={"reason": str(error)})
         return False
 
-    def _opened(self, task: asyncio.Task[Any]) -> None:
-        accepted = self._opening.pop(task)
-        if task.cancelled():
-            accepted.close()
-        elif (error := task.exception()) is not None:
+    def _opened(self, task: asyncio.Task[None]) -> None:
+        opening = self._opening.pop(task)
+        self._one_ended.set()
+        if not opening.has_transport:
+            opening.accepted.close()
+        if not task.cancelled() and (error := task.exception()) is not None:
             log.error("connection_failed", exc_info=error)
 
 
-async def _wait_for_connection(listening: socket.socket) -> None:
-    """Wait until a client has connected.
+async def _wait_until_readable(waited_for: socket.socket) -> None:
+    """Wait until a client has connected to a listening socket, or has sent something on an accepted one.
 
     `loop.sock_accept` is not used. It would lose a connection that arrives just when the calling task is cancelled.
     """
     loop = asyncio.get_running_loop()
     arrived = asyncio.Event()
-    loop.add_reader(listening, arrived.set)
+    loop.add_reader(waited_for, arrived.set)
     try:
         await arrived.wait()
     finally:
-        loop.remove_reader(listening)
+        loop.remove_reader(waited_for)
 
 
 def _log_failure(address: str, error: ssl.SSLError) -> None:

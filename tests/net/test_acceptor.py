@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
+from collections import Counter
+from contextlib import ExitStack
 
 import pytest
 import trustme
@@ -26,10 +28,7 @@ class Greeter(asyncio.Protocol):
 async def test_silent_connections_end_and_others_get_through(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(acceptor, "OPENING_MAX", 4)
     monkeypatch.setattr(acceptor, "OPENING_S", 0.5)
-    authority, port = trustme.CA(), free_port()
-    server, client = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), ssl.create_default_context()
-    authority.issue_cert(HOST).configure_cert(server)
-    authority.configure_trust(client)
+    (server, client), port = contexts(), free_port()
     accepting = Acceptor(Greeter, tls=lambda: server)
     await accepting.listen(HOST, port)
     silent = [await asyncio.open_connection(HOST, port) for _ in range(12)]
@@ -63,3 +62,92 @@ async def test_a_cancelled_close_frees_the_address() -> None:
     assert closing.cancelled()
     with pytest.raises(ConnectionRefusedError):
         await asyncio.open_connection(HOST, port)
+
+
+def contexts() -> tuple[ssl.SSLContext, ssl.SSLContext]:
+    authority = trustme.CA()
+    server, client = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), ssl.create_default_context()
+    authority.issue_cert(HOST).configure_cert(server)
+    authority.configure_trust(client)
+    return server, client
+
+
+def first_message(client: ssl.SSLContext) -> bytes:
+    outgoing = ssl.MemoryBIO()
+    with pytest.raises(ssl.SSLWantReadError):
+        client.wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname=HOST).do_handshake()
+    return outgoing.read()
+
+
+async def test_stalled_handshakes_never_exceed_the_limit_and_keep_no_client_out(monkeypatch) -> None:
+    monkeypatch.setattr(acceptor, "OPENING_MAX", 4)
+    monkeypatch.setattr(acceptor, "STALLED_S", 0.02)
+    monkeypatch.setattr(acceptor, "OPENING_S", 60)
+    (server, client), port, unfinished = contexts(), free_port(), []
+
+    def admit() -> bool:
+        unfinished.append(len(accepting._opening))
+        return True
+
+    accepting = Acceptor(Greeter, tls=lambda: server, admit=admit)
+    await accepting.listen(HOST, port)
+    with ExitStack() as stack:
+        for _ in range(24):
+            stack.enter_context(socket.create_connection((HOST, port))).sendall(first_message(client))
+        async with asyncio.timeout(20):
+            reader, writer = await asyncio.open_connection(HOST, port, ssl=client)
+            assert await reader.read() == b"hello"
+        writer.close()
+        await accepting.close()
+    assert max(unfinished) == 3
+
+
+async def test_a_burst_waits_in_the_backlog_and_no_handshake_is_cancelled(monkeypatch) -> None:
+    monkeypatch.setattr(acceptor, "OPENING_MAX", 2)
+    monkeypatch.setattr(acceptor, "STALLED_S", 60)
+    (server, client), port = contexts(), free_port()
+    accepting = Acceptor(Greeter, tls=lambda: server)
+    await accepting.listen(HOST, port)
+    async with asyncio.timeout(20):
+        opened = await asyncio.gather(*[asyncio.open_connection(HOST, port, ssl=client) for _ in range(16)])
+        assert [await reader.read() for reader, _ in opened] == [b"hello"] * 16
+    for _, writer in opened:
+        writer.close()
+    await accepting.close()
+
+
+async def test_only_a_few_handshakes_begin_in_one_turn() -> None:
+    (server, client), port, turn, begun, admitted = contexts(), free_port(), 0, Counter(), []
+    server.sni_callback = lambda *_: begun.update([turn])
+    accepting = Acceptor(Greeter, tls=lambda: server, admit=lambda: admitted.append(None) or True)
+    await accepting.listen(HOST, port)
+    with ExitStack() as stack:
+        clients = [stack.enter_context(socket.create_connection((HOST, port))) for _ in range(32)]
+        async with asyncio.timeout(20):
+            while len(admitted) < 32:  # noqa: ASYNC110 - counts turns
+                await asyncio.sleep(0)
+            for each in clients:
+                each.sendall(first_message(client))
+            while begun.total() < 32:
+                turn += 1
+                await asyncio.sleep(0)
+        await accepting.close()
+    assert max(begun.values()) <= 4
+
+
+async def test_a_cancelled_handshake_leaves_its_socket_to_the_transport(monkeypatch) -> None:
+    handed_over, (server, client), port = asyncio.Queue(), contexts(), free_port()
+
+    async def connect_accepted_socket(protocol, accepted, **_):
+        protocol()
+        handed_over.put_nowait(accepted)
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(asyncio.get_running_loop(), "connect_accepted_socket", connect_accepted_socket)
+    accepting = Acceptor(Greeter, tls=lambda: server)
+    await accepting.listen(HOST, port)
+    with socket.create_connection((HOST, port)) as connection:
+        connection.sendall(first_message(client))
+        with await handed_over.get() as accepted:
+            await accepting.close()
+            assert accepted.fileno() >= 0
