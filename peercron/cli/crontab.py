@@ -34,6 +34,16 @@ _RESULT_TEXTS = {"differs": "imported with differences", "cannot": "not imported
 _BACKGROUND = 'processes that are still alive when their run ends are killed, unless background = "keep"'
 
 
+def _checked_groups(_context: click.Context, _option: click.Parameter, groups: tuple[str, ...]) -> tuple[str, ...]:
+    """Refuse a wrong name once, instead of for each line of the file."""
+    from peercron.core.names import is_valid_name
+
+    for group in groups:
+        if not is_valid_name(group):
+            raise click.BadParameter(f"{group!r} must be letters, digits, '.', '_' and '-'; repeat the option for more")
+    return groups
+
+
 def _file_options(command: Command) -> Command:
     """Add the argument FILE, and options for what a crontab does not say, such as its user, host and time zone."""
     for add in (
@@ -67,6 +77,18 @@ def _file_options(command: Command) -> Command:
             multiple=True,
             metavar="NAME",
             help="Run the jobs only on this node, as cron does. Repeatable.  [default: any node]",
+        ),
+        click.option(
+            "--workers",
+            multiple=True,
+            metavar="GROUP",
+            callback=_checked_groups,
+            help="Run the jobs on the workers of this group. Repeatable.  [default: on the members]",
+        ),
+        click.option(
+            "--on-all",
+            is_flag=True,
+            help="Run each job on every one of these hosts, as if all had FILE.  [default: on one of them]",
         ),
     ):
         command = add(command)

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
 #: Feature level of the job key `background`. A cluster refuses the key until all its nodes have this level.
 KEEPS_BACKGROUND = 3
+#: A message names at most this many hosts.
+HOSTS_NAMED = 5
 _SIGNS = {"create": "+", "update": "~", "delete": "-"}
 
 
@@ -59,11 +61,7 @@ class Import:
             self._print_for_programs([])
             return
         if created and adoption.other_hosts and not self.host_is_given:
-            message = f"The cluster has jobs from the same file on host {', '.join(adoption.other_hosts)}"
-            print_message(
-                self.options,
-                f"{message}. If this host was renamed, use --host OLD_NAME, so that its jobs do not run twice.",
-            )
+            self._warn_of_other_hosts(adoption.other_hosts)
         node = self.options.connection().request("GET", "/v1/status").json
         if node.get("level", 1) < KEEPS_BACKGROUND:
             _warn_of_background(jobs)
@@ -87,6 +85,18 @@ class Import:
         print_message(self.options, f"{counted(len(jobs), 'job')} of {self.file}, {answer['changed']} changed")
         self._say_who_runs_them(jobs, node)
         self._say_how_to_stop_cron(created)
+
+    def _warn_of_other_hosts(self, hosts: Sequence[str]) -> None:
+        from peercron.crontab.reimport import hosts_in_words
+
+        named = [hosts_in_words(host) for host in hosts]
+        more = f" and {len(named) - HOSTS_NAMED} more" if len(named) > HOSTS_NAMED else ""
+        where = f"{'host ' * (named[0] == hosts[0])}{', '.join(named[:HOSTS_NAMED])}{more}"
+        if self.crontab.source.is_of_all or named != list(hosts):
+            advice = "They stay, so a line may run twice on a host. Delete those that you no longer need."
+        else:
+            advice = "If this host was renamed, use --host OLD_NAME, so that its jobs do not run twice."
+        print_message(self.options, f"The cluster has jobs from the same file on {where}. {advice}")
 
     def _print_for_programs(self, changes: Sequence[Change]) -> None:
         """Print the changes as `peercron apply` does, if the output format is one for programs."""
@@ -139,6 +149,13 @@ class Import:
 
         `node` is the status of one node. The other nodes are not checked.
         """
+        if any(job.get("workers") for job in jobs):
+            if users := sorted({job["user"] for job in jobs if job.get("user")}):
+                print_message(
+                    self.options,
+                    f"Jobs with the user {' or '.join(users)} need workers that run as that user, or as root.",
+                )
+            return
         runs_as = node.get("runs_as")
         if not runs_as:  # a node of an older release
             return
@@ -155,6 +172,7 @@ class Import:
 
     def _say_how_to_stop_cron(self, created: Sequence[str]) -> None:
         from peercron.crontab.disabling_command import disabling_command
+        from peercron.crontab.reimport import hosts_in_words
 
         report, source = self.crontab.report, self.crontab.source
         if not created:
@@ -169,7 +187,8 @@ class Import:
             header_lines=report.header_lines,
         )
         end = f"there with: {command}" if command else "in the crontab that this file was copied from"
-        print_message(self.options, f"cron on {source.host} may still run the same lines. If so, disable them {end}")
+        hosts = hosts_in_words(source.host)
+        print_message(self.options, f"cron on {hosts} may still run the same lines. If so, disable them {end}")
         if self.paused:
             resume = shlex.join(["peercron", "job", "resume", *map(short_name, created)])
             message = "The new jobs are paused. When cron no longer runs their lines, resume them"

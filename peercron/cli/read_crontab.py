@@ -57,13 +57,13 @@ def read_crontab(file: str, about: dict[str, Any]) -> CrontabFile:
     """
     from peercron.crontab import Options, convert
     from peercron.crontab.host_timezone import HostTimezone, host_timezone
-    from peercron.crontab.reimport import Source
+    from peercron.crontab.reimport import Source, host_for_all
 
     text = _read_text(file)
     path = Path(STDIN) if file == STDIN else Path(os.path.abspath(file))
     kind = _kind(path, text, about["system"])
     user = "" if kind.system else about["user"] or kind.user
-    host = about["host"] or socket.gethostname()
+    host = about["host"] or (host_for_all(about["workers"]) if about["on_all"] else socket.gethostname())
     zone = HostTimezone(about["timezone"], "from --tz") if about["timezone"] else host_timezone(os.environ)
     options = Options(
         timezone=zone.name,
@@ -72,6 +72,8 @@ def read_crontab(file: str, about: dict[str, Any]) -> CrontabFile:
         namespace=about["namespace"],
         nodes=tuple(about["nodes"]),
         host=host,
+        workers=tuple(dict.fromkeys(about["workers"])),
+        on_all=about["on_all"],
     )
     return CrontabFile(convert(text, options), Source(host, user, str(path)), kind, zone.name, zone.reason)
 

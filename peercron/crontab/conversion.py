@@ -48,6 +48,10 @@ class Options:
     nodes: tuple[str, ...] = ()
     #: The host that the crontab comes from. Identical lines from two hosts get different job names.
     host: str = ""
+    #: Groups of workers that run the jobs. Empty: the members run them.
+    workers: tuple[str, ...] = ()
+    #: True: each slot runs on every node, as if each of them had this crontab.
+    on_all: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,6 +195,10 @@ class _Converter:
         if home.startswith("/"):
             table["cwd"] = home
         table |= {key: text for key in ("mailto", "mailfrom") if (text := self.env.get(key.upper(), ""))}
+        if options.workers:
+            table["workers"] = list(options.workers)
+        if options.on_all:
+            table["mode"] = "parallel"
         if options.nodes:
             table["nodes"] = list(options.nodes)
         # Cron starts a command even if its previous run is still active.

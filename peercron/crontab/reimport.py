@@ -20,10 +20,34 @@ from peercron.crontab.commands import WAIT_FOR_ALL
 Row = Mapping[str, Any]
 _OLD_SCHEME = "crontab:"
 _SCHEME = "crontab://"
+_ALL = "all:"
 #: A character that Kubernetes may use in a random name. It is never a vowel, so that the names contain no words.
 _RANDOM = "[bcdfghjklmnpqrstvwxz2456789]"
 #: Host names that Docker and Kubernetes make up. The next container of the same service has another name.
 _OF_CONTAINER = re.compile(rf"[0-9a-f]{{12}}|.+-{_RANDOM}{{8,10}}-{_RANDOM}{{5}}")
+
+
+def host_for_all(groups: Sequence[str]) -> str:
+    """Return what stands for the host of a crontab that all workers of these groups have, or else all members.
+
+    An import from any of these hosts then changes the same jobs. No real host has such a name.
+
+    >>> host_for_all(["web", "db"]), host_for_all([])
+    ('all:db,web', 'all:')
+    """
+    return _ALL + ",".join(sorted(set(groups)))
+
+
+def hosts_in_words(host: str) -> str:
+    """Name the host or the hosts of a `Source` in a sentence.
+
+    >>> hosts_in_words("web1"), hosts_in_words("all:db,web"), hosts_in_words("all:")
+    ('web1', 'each worker of db, web', 'each member')
+    """
+    if not host.startswith(_ALL):
+        return host
+    groups = host.removeprefix(_ALL).replace(",", ", ")
+    return f"each worker of {groups}" if groups else "each member"
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +59,11 @@ class Source:
     user: str
     #: An absolute path, or "-" for standard input.
     path: str
+
+    @property
+    def is_of_all(self) -> bool:
+        """Whether many hosts have this crontab; see `host_for_all`."""
+        return self.host.startswith(_ALL)
 
     @property
     def owner(self) -> str:

@@ -441,3 +441,35 @@ def test_an_import_is_printed_as_json(shell: Shell, tmp_path: Path) -> None:
         assert [change["action"] for change in shell.json(*command, flag)] == [action]
     file.write_text("")
     assert shell.json(*command, "--apply") == []
+
+
+def import_on_all(shell, tab, monkeypatch, host):
+    monkeypatch.setattr("socket.gethostname", lambda: host)
+    options = ("--apply", "--tz", "UTC", "--user", "ann", "--workers", "web", "--on-all")
+    return shell.ok("crontab", "import", *options, str(tab))
+
+
+def test_equal_crontabs_of_many_hosts_become_one_job_for_each_line(shell, tab, monkeypatch):
+    first = import_on_all(shell, tab, monkeypatch, "web1")
+    assert "cron on each worker of web may still run the same lines" in first
+    assert "need workers that run as that user, or as root" in first
+    assert f"2 jobs of {tab}, 0 changed" in import_on_all(shell, tab, monkeypatch, "web2")
+    assert [(job["workers"], job["mode"]) for job in shell.json("job", "list")] == [(["web"], "parallel")] * 2
+
+
+def test_an_import_for_all_names_the_hosts_whose_lines_would_run_twice(shell, tab, monkeypatch):
+    for number in range(7):
+        import_into(shell, tab, host=f"web{number}")
+    warning = "same file on host web0, web1, web2, web3, web4 and 2 more. They stay, so a line may run twice on a host."
+    assert warning in import_on_all(shell, tab, monkeypatch, "web1")
+
+
+def test_without_on_all_one_worker_of_the_groups_runs_a_line():
+    (job,) = jobs("@daily tidy\n", workers=("web", "db"))
+    assert (job["workers"], "mode" in job) == (["web", "db"], False)
+
+
+def test_a_wrong_group_is_refused_once(tab):
+    result = call("check", "--workers", "web,db", str(tab))
+    assert result.exit_code == 2
+    assert result.stderr.count("web,db") == 1
