@@ -52,22 +52,28 @@ class NewTokenBody(JsonObject):
 
     expires: lifetime; null: the token is valid until it is revoked
     digest: SHA-256 of the token, if the client has created the token itself
+    group: with scope worker, the group that the workers join
     """
 
     name: Annotated[str, Meta(pattern=f"^{NAME}$"), parsed_by(_name)]
     scopes: Annotated[list[Scope], Meta(min_length=1), parsed_by(_scopes)]
     expires: _Lifetime | None = None
     digest: _Digest | None = None
+    group: str | None = None
 
 
 class TokenView(TypedDict):
-    """The name, scopes and dates of an access token, without its secret text."""
+    """The name, scopes and dates of an access token, without its secret text.
+
+    group: with scope worker, the group that the workers join
+    """
 
     name: str
     scopes: Annotated[list[ValueOf[Scope]], Meta(min_length=1)]
     created_at: Instant
     expires_at: Instant | None
     expired: bool
+    group: NotRequired[str]
 
 
 class TokenMade(TokenView):

@@ -52,7 +52,7 @@ def token() -> None:
 
 @token.command(
     epilog=f"""\b
-Scopes (every scope includes `read`, and `jobs` also includes `run`):
+Scopes (all but `worker` include `read`, and `jobs` also includes `run`):
 {_SCOPES}
 
 \b
@@ -64,12 +64,14 @@ use root.secret from the data directory of the node at --addr.
 Examples:
   peercron token create ops --scope admin --out ops.token
   peercron token create ci --scope jobs --expires 90d --token-file ops.token
-  peercron --token-file ci.token apply -f jobs.toml"""
+  peercron --token-file ci.token apply -f jobs.toml
+  peercron token create web-hosts --scope worker --group web --out web.token"""
 )
 @named("name")
 @click.option(
     "--scope", "scopes", type=_SCOPE, multiple=True, required=True, help="What the token allows; see below. Repeatable."
 )
+@click.option("--group", metavar="NAME", help="With --scope worker: the group that the workers join.")
 @click.option("--expires", metavar="DURATION", help="Let the token expire after this time, like 90d.  [default: never]")
 @click.option(
     "--out", metavar="FILE", help="Write the token to a new file that only you can read.  [default: print the token]"
@@ -77,8 +79,9 @@ Examples:
 @root_options
 @common()
 def create(
-    name: str, scopes: tuple[str, ...], expires: str | None, out: str | None, secret_file: str | None, cluster: str
-) -> None:
+    name: str, scopes: tuple[str, ...], group: str | None, expires: str | None, out: str | None,
+    secret_file: str | None, cluster: str,
+) -> None:  # fmt: skip
     """Create an access token and print it. It cannot be shown again.
 
     The first token must have the scope admin. Once it exists, requests need a token. The token is generated locally:
@@ -94,7 +97,7 @@ def create(
         # Without --secret-file, the request that creates the first token must authenticate with that new token. This
         # proves to the cluster that the caller has the token.
         caller = replace(options, token=secret)
-    body = api.NewTokenBody(name, [Scope(scope) for scope in scopes], expires, digest_of(secret).hex())
+    body = api.NewTokenBody(name, [Scope(scope) for scope in scopes], expires, digest_of(secret).hex(), group)
     advice = f"choose another name, or revoke the old token: peercron token revoke {name}"
     try:
         with _written_to(out, secret), conflict_advice(advice):
@@ -127,7 +130,7 @@ def list_tokens(secret_file: str | None, cluster: str) -> None:
     listed: TokenList = options.get("/v1/tokens")
     columns: tuple[Column[TokenView], ...] = (
         Column("TOKEN", lambda row: row["name"]),
-        Column("SCOPES", lambda row: ",".join(row["scopes"])),
+        Column("SCOPES", lambda row: ",".join(row["scopes"]) + _group(row)),
         Column("CREATED", lambda row: format_instant(row["created_at"], options)),
         Column("EXPIRES", lambda row: _expiry(row, options)),
     )
@@ -187,10 +190,19 @@ def _written_to(out: str | None, secret: str) -> Iterator[None]:
 
 def _explain(row: TokenView, *, is_first: bool) -> None:
     until = f" until {row['expires_at']}" if row["expires_at"] else ""
-    click.echo(f"token {row['name']}: {', '.join(row['scopes'])}{until}; it cannot be shown again", err=True)
+    click.echo(
+        f"token {row['name']}: {', '.join(row['scopes'])}{_group(row)}{until}; it cannot be shown again", err=True
+    )
+    if "group" in row:
+        click.echo("  start each worker with: peercron worker --addr URL,URL,URL --token-file FILE", err=True)
+        return
     click.echo("  pass it with --token-file FILE, PEERCRON_TOKEN_FILE or PEERCRON_TOKEN", err=True)
     if is_first:
         click.echo("  this is the first token: from now on, requests need one", err=True)
+
+
+def _group(row: TokenView) -> str:
+    return f" (group {row['group']})" if "group" in row else ""
 
 
 def _expiry(row: TokenView, options: Options) -> str:

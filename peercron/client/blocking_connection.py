@@ -23,7 +23,7 @@ from peercron.client.errors import (
     reason_of,
 )
 from peercron.client.failover import PAUSE_S
-from peercron.client.idempotency import STATUS, key_header, retry_header
+from peercron.client.idempotency import key_header, probe_path, retry_header
 from peercron.client.request_encoding import Request, authorization, encode_body, path_header
 from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.clock import Clock, SystemClock
@@ -155,7 +155,7 @@ class Connection:
         """
         for place, (address, share_s) in enumerate(retries.search(self.addresses)):
             try:
-                retry = retry_header(self._send(address, Request("GET", STATUS), share_s).headers)
+                retry = retry_header(self._send(address, Request("GET", probe_path(self.token)), share_s).headers)
             except Unreachable as error:
                 retries.record(error)
                 continue

@@ -18,6 +18,11 @@ STATUS: Final = "/v1/status"
 _WITHOUT_KEY: Final = re.compile(r"DELETE /v1/members/[^/]+|POST /v1/leader:transfer|POST /v1/channels/[^/]+:test")
 
 
+def probe_path(token: str) -> str:
+    """Return the route that tells whether a node answers. A run on a worker may not read STATUS."""
+    return "/livez" if token.startswith("pcr_run_") else STATUS
+
+
 def key_header(method: str, path: str) -> dict[str, str]:
     """Return a new Idempotency-Key header. Empty for reads and for the routes in _WITHOUT_KEY."""
     if method in SAFE or _WITHOUT_KEY.fullmatch(f"{method} {path}"):

@@ -12,6 +12,7 @@ from peercron.core.model.tokens import Scope
 
 #: The key in `--proxy-scopes` that stands for every user who has signed in.
 EVERYONE: Final = "*"
+_OF_PEOPLE = tuple(scope for scope in Scope if scope is not Scope.WORKER)
 _HEADER: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
 
 
@@ -47,10 +48,11 @@ def read_sign_in(get: Callable[[str], Any], wrong: Callable[[str, str], None]) -
         wrong("trusted_proxies", "must not be all addresses, because anyone could then name any user")
     scopes = {}
     for group, text in (get("proxy_scopes") or {}).items():
-        try:
-            scopes[group] = tuple(Scope(name.strip()) for name in text.split("+"))
-        except ValueError:
-            wrong("proxy_scopes", f"{group}={text}: must be one of {', '.join(Scope)}, or several joined by +")
+        names = [name.strip() for name in text.split("+")]
+        if all(name in _OF_PEOPLE for name in names):
+            scopes[group] = tuple(map(Scope, names))
+        else:
+            wrong("proxy_scopes", f"{group}={text}: must be one of {', '.join(_OF_PEOPLE)}, or several joined by +")
         if group != EVERYONE and not get("proxy_groups_header"):
             wrong("proxy_scopes", f"group {group} requires --proxy-groups-header; {EVERYONE} stands for every user")
     return ProxySignIn(tuple(networks), get("proxy_user_header"), get("proxy_groups_header"), scopes)

@@ -40,6 +40,7 @@ from peercron.http.routes.openapi import OPENAPI, OpenApiContent
 from peercron.http.routes.snapshots import IN_PROGRESS
 from peercron.http.routes.websocket_requests import FRAME_CONNECTIONS, stop_frame_connections
 from peercron.http.subrequests import InnerRequest, check_inner_request
+from peercron.http.worker_runs import ENDPOINT
 from peercron.net.acceptor import Acceptor
 from peercron.net.address import split_address
 from peercron.net.tls.certificates import NodeCertificates
@@ -110,6 +111,7 @@ def _checked(route: Route) -> Handler:
 
     async def handle(request: web.Request) -> web.StreamResponse:
         check_inner_request(request, route)
+        request[ENDPOINT] = route.endpoint
         if route.endpoint.scope is not None:
             await authorize(request, route.endpoint.scope)
         for name in request.query:

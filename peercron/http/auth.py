@@ -30,6 +30,7 @@ from peercron.errors import NoLeader, OutcomeUnknown, Refused
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.reverse_proxies import PROXY_USER, ProxyUser
+from peercron.http.worker_runs import WORKER_RUN, WorkerRun, check_route, worker_run
 from peercron.node.port import NodePort
 
 #: The scope that a request needs. Not set if the route needs none. Some handlers set it later, by calling `authorize`.
@@ -37,6 +38,7 @@ REQUIRED_SCOPE: web.RequestKey[Scope] = web.RequestKey("required_scope", Scope)
 #: Scopes of the PEERCRON_TOKEN of a running attempt. With this token the attempt can also save its checkpoint, and
 #: acquire locks that end with the attempt.
 RUN_SCOPES: Final = allowed((Scope.DATA,))
+ALL_SCOPES: Final = allowed((Scope.ADMIN,))
 #: Sender of the request, for the audit log: a token, a user, root, a run or a webhook. Not set: the sender is unknown,
 #: because it did not have to identify itself.
 CALLER: web.RequestKey[str] = web.RequestKey("caller", str)
@@ -96,6 +98,8 @@ class Caller:
 
     name: str
     scopes: frozenset[Scope]
+    #: Further limits, if the sender is a run on a worker.
+    on_worker: WorkerRun | None = None
 
 
 async def authorize(request: web.Request, scope: Scope) -> None:
@@ -128,14 +132,19 @@ async def authorize(request: web.Request, scope: Scope) -> None:
 
 
 async def catch_up_for_attempt(request: web.Request) -> None:
-    """Let a node that has just started catch up before it judges the credential of a run. Raises NoLeader.
+    """Let a node that has just started or lags behind catch up before it judges a run's credential. Raises NoLeader.
 
-    The attempt may have outlived the node's last process, and be missing from the state so far. A refusal would make
-    its job fail. A read of an attempt that runs here needs no state, so that slices can read without a leader.
+    The attempt may have outlived the node's last process, or run on a worker of another node, and be missing from the
+    state so far. A refusal would make its job fail. A read of an attempt that runs here needs no state, so that slices
+    can read without a leader.
     """
-    if request.app[TOKEN_SYNC].caught_up or (attempt := parse_run_credential(bearer_token(request))) is None:
+    if (attempt := parse_run_credential(bearer_token(request))) is None:
         return
-    if request.method not in SAFE_METHODS or not node_of(request).runs_here(*attempt):
+    node = node_of(request)
+    if not request.app[TOKEN_SYNC].caught_up:
+        if request.method not in SAFE_METHODS or not node.runs_here(*attempt):
+            await _catch_up(request)
+    elif attempt[1] > node.state.index and not node.runs_here(*attempt) and _run_of(request) is not None:
         await _catch_up(request)
 
 
@@ -175,6 +184,9 @@ def authorize_again(request: web.Request) -> None:
         return
     caller = _caller(request, known)
     request[CALLER] = caller.name
+    if caller.on_worker is not None:
+        request[WORKER_RUN] = caller.on_worker
+        check_route(request, caller.on_worker)
     if scope not in caller.scopes:
         has = f"{caller.name} has {', '.join(sorted(caller.scopes))}"
         raise Refused("forbidden", f"permission denied: this request needs scope {scope}; {has}; {GET_A_TOKEN}")
@@ -185,7 +197,7 @@ def scopes_of(request: web.Request) -> list[Scope]:
     if (user := _proxy_user(request)) is not None:
         return sorted(user.scopes)
     known = node_of(request).access()
-    return sorted(_caller(request, known).scopes if known.required else Scope)
+    return sorted(_caller(request, known).scopes if known.required else ALL_SCOPES)
 
 
 def _proxy_user(request: web.Request) -> ProxyUser | None:
@@ -247,7 +259,7 @@ def _caller(request: web.Request, known: KnownTokens) -> Caller:
             )
         return Caller(f"token {token.name}", allowed(token.scopes))
     if is_root(request):
-        return Caller("root", frozenset(Scope))
+        return Caller("root", ALL_SCOPES)
     if (attempt := attempt_of_credential(shown, node.credential_key, node.settings.cluster)) is not None:
         return _running_attempt(node, *attempt)
     reason = "it is mistyped or revoked, or was made for another cluster or with another secret"
@@ -274,7 +286,7 @@ def _running_attempt(node: NodePort, run_id: str, token: int) -> Caller:
         raise AttemptEnded(
             "stale_token", f"this attempt of run {run_id} has ended, so its credential is no longer valid"
         )
-    return Caller(f"run {run_id}", RUN_SCOPES)
+    return Caller(f"run {run_id}", RUN_SCOPES, worker_run(run) if run is not None else None)
 
 
 def authenticate_attempt(request: web.Request, run_id: str, token: int) -> str:

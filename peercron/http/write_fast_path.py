@@ -36,6 +36,7 @@ from peercron.http.response import revision_etag
 from peercron.http.routes.locks import acquire, is_accepted
 from peercron.http.routes.metrics import METRICS_REGISTRY
 from peercron.http.subrequests import InnerRequest
+from peercron.http.worker_runs import WORKER_RUN
 from peercron.node.commit import propose, wait_applied
 from peercron.node.port import NodePort
 from peercron.node.shared_state_feed import is_json
@@ -111,7 +112,8 @@ def may_write(connection: web.Request) -> bool:
     """Return whether this connection may write data.
 
     The answer is False as long as this node does not yet know whether the cluster has access tokens, or may not know
-    the attempt that writes; see `auth.catch_up_for_attempt`.
+    the attempt that writes; see `auth.catch_up_for_attempt`. It is also False for a run on a worker, whose
+    requests are checked one by one.
     """
     if not connection.app[TOKEN_SYNC].caught_up and (
         not node_of(connection).access().required or parse_run_credential(bearer_token(connection))
@@ -121,7 +123,7 @@ def may_write(connection: web.Request) -> bool:
         authorize_again(connection)
     except Refused:
         return False
-    return True
+    return WORKER_RUN not in connection
 
 
 class DirectWrites:

@@ -1,4 +1,4 @@
-"""How a run of a job class reaches its cluster: over HTTP, through the node that it runs on."""
+"""How a run of a job class reaches its cluster: over HTTP, through its own node, or on a worker through any voter."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ class ClusterClient:
 
     def __init__(self, environ: Mapping[str, str], ca: str, *, waits_for_cluster: bool = False) -> None:
         self._retry_s = math.inf if waits_for_cluster else RETRY_S
-        self._url, self._credential, self._ca = environ["PEERCRON_URL"], environ["PEERCRON_TOKEN"], ca or None
+        self._addresses, self._credential, self._ca = _addresses(environ), environ["PEERCRON_TOKEN"], ca or None
         self._run_path = f"/v1/runs/{quote(environ['PEERCRON_RUN_ID'], safe='')}"
         self._token = int(environ["PEERCRON_FENCING_TOKEN"])
         self._client: Client | None = None
         self._plain_client: SyncClient | None = None
         self._client_arguments: dict[str, Any] = {
-            "addresses": self._url,
+            "addresses": ",".join(self._addresses),
             "token": self._credential,
             "label": f"{environ['PEERCRON_NODE']}/{os.getpid()}",
             "ca_file": self._ca,
@@ -100,11 +100,21 @@ class ClusterClient:
         from peercron.client import Connection
         from peercron.client.request_encoding import Request
 
-        connection = Connection([self._url], REQUEST_S, self._credential, self._ca, to_error=_exception)
+        connection = Connection(self._addresses, REQUEST_S, self._credential, self._ca, to_error=_exception)
         try:
             connection.request_once(Request("POST", path, body, headers={"Content-Type": "application/json"}))
         except (Unreachable, OutcomeUnknown) as error:
+            self._addresses = [*self._addresses[1:], self._addresses[0]]  # the next try begins with another node
             raise NoLeader(f"the node does not answer: {error}") from None
+
+
+def _addresses(environ: Mapping[str, str]) -> list[str]:
+    """Return the attempt's own node, and after it the other voters if the attempt runs on a worker.
+
+    A PEERCRON_ADDR without the own node is not from this cluster, and must not get the attempt's credential.
+    """
+    own, listed = environ["PEERCRON_URL"], environ.get("PEERCRON_ADDR", "").split(",")
+    return [own, *(address for address in listed if address != own and own in listed)]
 
 
 def _exception(status: int, body: bytes, _where: str, _method: str) -> PeercronError:

@@ -90,7 +90,8 @@ SCOPE_BY_ROUTE = {" ".join(key.split()): scope for scope, keys in ROUTES_BY_SCOP
 async def create_token(site: Site, *scopes: Scope, name: str = "ops", ttl_ms: int = 0) -> str:
     """Create a token and return it."""
     token = fresh_token()
-    await site.node.do(CreateToken(name, digest_of(token), scopes or (Scope.ADMIN,), ttl_ms))
+    group = "web" if Scope.WORKER in scopes else ""
+    await site.node.do(CreateToken(name, digest_of(token), scopes or (Scope.ADMIN,), ttl_ms, group))
     return token
 
 

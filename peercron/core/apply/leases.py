@@ -98,12 +98,13 @@ def expire_lease(state: ClusterState, command: ExpireLease) -> Verdict:
 @applies(OpenClient)
 def open_client(state: ClusterState, command: OpenClient) -> Verdict:
     """Open a client session. Returns its id."""
-    if len(command.label) > NAME_LENGTH_MAX:
+    if max(len(command.label), len(command.namespace)) > NAME_LENGTH_MAX:
         return refuse(state.index, Refusal.INVALID, "label_length", NAME_LENGTH_MAX)
     refused = refusal_of_ttl(state, command.ttl_ms)
     if refused is not None:
         return refused
-    return Done(state.index, begin_lease(state, Lease(LeaseKind.CLIENT, command.ttl_ms, "", command.label)))
+    lease = Lease(LeaseKind.CLIENT, command.ttl_ms, command.namespace, command.label)
+    return Done(state.index, begin_lease(state, lease))
 
 
 @applies(CloseClient)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from peercron.core.commands.declaration import NAME, Command, command
+from peercron.core.stored_format import since
 
 
-@command("open_client", since=2, is_data=True, bounds={"label": NAME})
+@command("open_client", since=2, is_data=True, bounds={"label": NAME, "namespace": NAME})
 class OpenClient(Command):
     """Open a client session. The result is the id of the session.
 
@@ -15,6 +16,8 @@ class OpenClient(Command):
     #: Human-readable name of the client.
     label: str
     ttl_ms: int
+    #: The namespace of the run on a worker that opens the session. Empty for all other clients.
+    namespace: str = since(4, default="")
 
 
 @command("close_client", since=2, is_data=True)

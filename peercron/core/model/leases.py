@@ -28,8 +28,8 @@ class Lease:
 
     kind: LeaseKind
     ttl_ms: int
-    #: Namespace and name of the lock, the queue or the key. For a client session, the namespace is empty, and the name
-    #: is the label of the session.
+    #: Namespace and name of the lock, the queue or the key. For a client session, they are the namespace and the label
+    #: of `OpenClient`.
     namespace: str
     name: str
     #: Id of a client session. When that session ends, this lease ends too. 0: no session.

@@ -13,6 +13,7 @@ from peercron.errors import Refused
 from peercron.http.commit import commit, was_committed_before
 from peercron.http.endpoints import Reply, serves
 from peercron.http.interfaces import node_of
+from peercron.http.worker_runs import check_client_session, namespace_of_sender
 from peercron.node.commit import TIMEOUT_S
 
 
@@ -37,7 +38,8 @@ async def open_client(request: web.Request, body: api.ClientBody) -> api.ClientO
     `expires_in` is the lifetime in seconds. It is counted from the moment when the client sent the request.
     """
     ttl_ms, is_repeated = millis(body.ttl), await was_committed_before(request)
-    client = int((await commit(request, OpenClient(body.label or "", ttl_ms))).value or 0)
+    client = int((await commit(request, OpenClient(body.label or "", ttl_ms, namespace_of_sender(request)))).value or 0)
+    await check_client_session(request, client)  # a retry gets the first result for its key, whoever asked for that
     if is_repeated:  # an earlier try of this request opened the session; renew it so that its lifetime starts now
         ttl_ms = await node_of(request).renew(client, TIMEOUT_S)
     return {"client": client, "expires_in": ttl_ms / 1_000}
@@ -51,6 +53,7 @@ async def renew_client(request: web.Request, _: NoFields) -> Reply[api.ClientRen
     index in the response's Peercron-Index header. Fails with `stale_token` if the session has ended.
     """
     client, node = int(request.match_info["id"]), node_of(request)
+    await check_client_session(request, client)
     lease = node.state.leases.get(client)
     if lease is not None and lease.kind is not LeaseKind.CLIENT:
         raise Refused("stale_token", f"client session {client} has ended")
@@ -64,5 +67,6 @@ async def renew_client(request: web.Request, _: NoFields) -> Reply[api.ClientRen
 async def close_client(request: web.Request, _: NoQuery) -> api.ClientClosed:
     """Close a client session and release everything that it holds."""
     client = int(request.match_info["id"])
+    await check_client_session(request, client)
     await commit(request, CloseClient(client))
     return {"closed": client}

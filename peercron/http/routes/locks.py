@@ -33,6 +33,7 @@ from peercron.http.request_parameters import (
 )
 from peercron.http.response import WAIT_MS_MAX
 from peercron.http.subrequests import InnerRequest
+from peercron.http.worker_runs import check_client_session, check_was_issued
 from peercron.node.commit import TIMEOUT_S, propose
 from peercron.node.cooperative_iteration import list_cooperatively
 from peercron.node.lock_waiters import LockRequest
@@ -117,6 +118,7 @@ async def acquire(request: web.Request, body: api.AcquireBody) -> Reply[api.Gran
     stale_session (the place in the queue was lost; try again). After unknown_outcome the lock may be held: send the
     same `request` again to find out.
     """
+    await check_client_session(request, body.client)
     wanted = _lock_request(request, body)
     held = await request.app[LOCK_WAITERS].acquire(wanted)
     expires_in = held.left_ms / 1_000 if held.left_ms else None
@@ -158,6 +160,7 @@ async def renew(request: web.Request, body: api.TokenBody) -> api.Granted:
     Fails with `stale_token` if the lock was lost.
     """
     token = body.token
+    await check_was_issued(request, token)
     node, key = node_of(request), path_key(request)
     lease, grant = node.state.leases.get(token), node.state.lock_grants.get(key, {}).get(token)
     if lease is not None and (lease.kind is not LeaseKind.LOCK or f"{lease.namespace}/{lease.name}" != key):

@@ -42,6 +42,7 @@ from peercron.http.request_parameters import (
     path_key,
 )
 from peercron.http.response import WAIT_MS_MAX, revision_etag
+from peercron.http.worker_runs import check_client_session, check_was_issued
 from peercron.node.commit import TIMEOUT_S
 from peercron.node.cooperative_iteration import list_cooperatively
 from peercron.node.queue_waiters import ReceiveRequest, receive_items
@@ -217,6 +218,7 @@ async def receive(request: web.Request, body: api.ReceiveBody) -> api.Received:
     The response has the token of the delivery. Use it to ack, nack or extend the items within `expires_in` seconds;
     after that they are delivered again. Items of one group are delivered one at a time, in order.
     """
+    await check_client_session(request, body.client)
     command = ReceiveItems(
         *_namespace_and_name(request),
         body.max,
@@ -246,7 +248,7 @@ async def receive(request: web.Request, body: api.ReceiveBody) -> api.Received:
 
 async def _ack(request: web.Request, body: api.AckBody) -> api.Settled:
     """Acknowledge items: they are done and leave the queue. Without `items`, acknowledge the whole delivery."""
-    done = await commit(request, AckItems(body.token, _chosen_items(request, body)))
+    done = await commit(request, AckItems(body.token, await _chosen_items(request, body)))
     return {"token": body.token, "left": int(done.value or 0)}
 
 
@@ -256,13 +258,14 @@ async def _nack(request: web.Request, body: api.NackBody) -> api.Settled:
     Without `items`, all items of the delivery are put back.
     """
     reason = (body.reason or "")[:REASON_LENGTH_MAX]
-    done = await commit(request, NackItems(body.token, _chosen_items(request, body), millis(body.delay), reason))
+    items = await _chosen_items(request, body)
+    done = await commit(request, NackItems(body.token, items, millis(body.delay), reason))
     return {"token": body.token, "left": int(done.value or 0)}
 
 
 async def _extend(request: web.Request, body: api.ExtendBody) -> api.Extended:
     """Restart the visibility timeout of a delivery. With `visibility`, the timeout also gets a new duration."""
-    _check_delivery(request, body.token)
+    await _check_delivery(request, body.token)
     visibility_ms = millis(body.visibility)
     lease = node_of(request).state.leases.get(body.token)
     if visibility_ms and lease is not None and lease.ttl_ms != visibility_ms:
@@ -278,16 +281,17 @@ nack, nack_item = serves(api.NACK)(_nack), serves(api.NACK_ITEM)(_nack)
 extend, extend_item = serves(api.EXTEND)(_extend), serves(api.EXTEND_ITEM)(_extend)
 
 
-def _chosen_items(request: web.Request, body: api.AckBody) -> tuple[int, ...]:
+async def _chosen_items(request: web.Request, body: api.AckBody) -> tuple[int, ...]:
     """Check the token, and return the item ids from the path or the body. Empty: all items of the delivery."""
-    _check_delivery(request, body.token)
+    await _check_delivery(request, body.token)
     if isinstance(body, api.AckItemsBody | api.NackItemsBody):
         return tuple(body.items or ())
     return (int(request.match_info["id"]),)
 
 
-def _check_delivery(request: web.Request, token: int) -> None:
+async def _check_delivery(request: web.Request, token: int) -> None:
     """Raise Refused if the token belongs to another queue, or to something else, such as a lock."""
+    await check_was_issued(request, token)
     state = node_of(request).state
     delivery = state.deliveries.get(token)
     if delivery is not None and delivery.queue != path_key(request):

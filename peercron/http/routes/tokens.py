@@ -46,7 +46,7 @@ async def create_token(request: web.Request, body: api.NewTokenBody) -> api.Toke
     """
     token = fresh_token() if body.digest is None else ""
     digest = digest_of(token) if body.digest is None else bytes.fromhex(body.digest)
-    command = CreateToken(body.name, digest, tuple(body.scopes), millis(body.expires))
+    command = CreateToken(body.name, digest, tuple(body.scopes), millis(body.expires), body.group or "")
     if not node_of(request).access().required and not _is_shown(request, command.digest) and not is_root(request):
         raise ConfigError([Problem("digest", FIRST_TOKEN)])
     await commit(request, command)
@@ -73,10 +73,11 @@ def _is_shown(request: web.Request, digest: bytes) -> bool:
 
 def _token_view(request: web.Request, token: Token) -> api.TokenView:
     now_ms = max(node_of(request).state.now_ms, request.app[CLOCK].wall_ms())
-    return {
+    view: api.TokenView = {
         "name": token.name,
         "scopes": list(token.scopes),
         "created_at": views.instant(token.created_ms),
         "expires_at": views.instant(token.expires_ms or None),
         "expired": not token.alive(now_ms),
     }
+    return {**view, "group": token.group} if token.group else view
