@@ -24,6 +24,8 @@ class Timers:
     renew_ms: int
     stop_ms: int
     kill_ms: int
+    #: The lease of a worker's session. All other times of a worker are fractions of it.
+    worker_lease_ms: int = 15_000
 
     def __post_init__(self) -> None:
         assert self.heartbeat_ms * 3 <= self.election_min_ms < self.election_max_ms
@@ -34,6 +36,7 @@ class Timers:
 
 PROFILES = {
     "lan": Timers(50, 250, 600, 1_500, 300, 900, 1_300),
-    "wan": Timers(250, 1_500, 3_000, 6_000, 1_200, 3_600, 5_200),
-    "demo": Timers(50, 200, 400, 1_000, 200, 600, 850),
+    "wan": Timers(250, 1_500, 3_000, 6_000, 1_200, 3_600, 5_200, worker_lease_ms=30_000),
+    "demo": Timers(50, 200, 400, 1_000, 200, 600, 850, worker_lease_ms=5_000),
 }
+WORKER_LEASE_MS_LONGEST = max(timers.worker_lease_ms for timers in PROFILES.values())

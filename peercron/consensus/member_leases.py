@@ -79,6 +79,8 @@ class SessionLeases:
     """
 
     lease_s: float
+    #: The leases of sessions that have their own length, as those of workers do.
+    own_lease_s: dict[Session, float] = field(default_factory=dict)
     _heard_s: dict[Session, float] = field(default_factory=dict)
     #: Sessions that have sent a renewal to this leader. Without a renewal, a session's lease begins when `expired`
     #: first sees the session.
@@ -113,10 +115,13 @@ class SessionLeases:
             self._heard_s = {session: min(now_s, at + delay_s) for session, at in self._heard_s.items()}
         self._checked_s = now_s
         self._heard_s = {session: self._heard_s.get(session, now_s) for session in open_sessions}
-        limit_s = self.lease_s * (1 + CLOCK_RATE_SHARE)
         self._doomed &= set(open_sessions)
         self._renewed &= set(open_sessions)
-        self._doomed |= {session for session, at in self._heard_s.items() if now_s - at > limit_s}
+        self._doomed |= {
+            session
+            for session, at in self._heard_s.items()
+            if now_s - at > self.own_lease_s.get(session, self.lease_s) * (1 + CLOCK_RATE_SHARE)
+        }
         return [session for session in open_sessions if session in self._doomed]
 
 

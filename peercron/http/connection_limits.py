@@ -3,6 +3,8 @@
 If there are too many connections, the server closes some that wait for their clients: idle ones, and those whose client
 has not sent its whole request. Connections with the fewest successful requests are closed first, so that unauthorized
 clients cannot displace legitimate ones.
+
+The connections of workers have a limit of their own, so that workers and clients cannot displace each other.
 """
 
 from __future__ import annotations
@@ -16,12 +18,18 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from peercron.core.limits import WORKERS_MAX
+
 log = logging.getLogger(__name__)
 
 #: Maximum number of connections.
 CONNECTIONS_MAX: Final = 8_192
 #: Connections may use at most 1/2 of the file descriptors of this process.
 DESCRIPTORS_SHARE: Final = 2
+#: Maximum number of connections of workers. Some have not said who they are yet, or are about to be replaced.
+WORKER_CONNECTIONS_MAX: Final = WORKERS_MAX + 512
+#: They may use at most this share of the file descriptors, which leaves 1/8 for files and other members.
+WORKER_DESCRIPTORS_SHARE: Final = 3 / 8
 #: When the connection limit is reached, the server closes connections that are idle or still receiving a request.
 #: It closes at most 1/16 of the maximum number at a time.
 CLOSED_SHARE: Final = 16
@@ -60,6 +68,7 @@ class Connection(web.RequestHandler):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self._connections.open.pop(self, None)
+        self._connections.of_workers.pop(self, None)
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
@@ -106,6 +115,9 @@ class Connections:
         self.most, self._options = most, options
         #: The open connections, oldest first. The dict serves as an ordered set.
         self.open: dict[Connection, None] = {}
+        #: The connections of workers, which are not in `open`, and their maximum number.
+        self.of_workers: dict[Connection, None] = {}
+        self.workers_max = worker_connections_max()
         #: Number of connections that were closed because there were too many, or because the client took too long.
         self.closed = 0
         #: Number of new connections that were refused because all others were in use.
@@ -132,6 +144,11 @@ class Connections:
             log.warning("too_many_connections", extra={"reason": f"all {self.most} HTTP connections are in use"})
         return bool(waiting)
 
+    def count_as_worker(self, connection: Connection) -> None:
+        """Move an open connection from those of clients to those of workers."""
+        if connection in self.open:
+            self.of_workers[connection] = self.open.pop(connection)
+
     def close(self) -> None:
         """Stop the task that closes overdue connections."""
         if self._sweeping is not None:
@@ -155,6 +172,14 @@ def connections_max() -> int:
     if soft == resource.RLIM_INFINITY:
         return CONNECTIONS_MAX
     return min(CONNECTIONS_MAX, max(1, soft // DESCRIPTORS_SHARE))
+
+
+def worker_connections_max() -> int:
+    """Return the limit for connections of workers. With 8,192 open files, one node can hold all workers."""
+    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft == resource.RLIM_INFINITY:
+        return WORKER_CONNECTIONS_MAX
+    return min(WORKER_CONNECTIONS_MAX, int(soft * WORKER_DESCRIPTORS_SHARE))
 
 
 CONNECTIONS: web.AppKey[Connections] = web.AppKey("connections", Connections)

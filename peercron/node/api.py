@@ -24,6 +24,7 @@ from peercron.net.address import is_loopback, split_address
 from peercron.node.history_writer import History
 from peercron.node.jobs_from_modules import JobImports, ModuleResult
 from peercron.node.node import Node
+from peercron.node.workers.connections import Origin, WorkerConnection
 from peercron.telemetry.counters import Counters, Gauges
 from peercron.units import counted
 
@@ -199,6 +200,9 @@ class NodeApi:
 
     def run_log_path(self, run_id: str, token: int) -> Path | None:
         return self._node.supervisor.log_path(run_id, token)
+
+    async def serve_worker(self, connection: WorkerConnection, origin: Origin) -> None:
+        await self._node.workers.serve(connection, origin)
 
     def alive(self) -> bool:
         return self._node.driver.halt_reason is None

@@ -9,7 +9,7 @@ from typing import Final
 from peercron.consensus.member_leases import AttemptLeases, SessionAttempt
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import ExpireAttempt
-from peercron.core.queries.disconnected_attempts import all_disconnected
+from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.errors import ProposalError
 from peercron.node.proposals import Submit
 
@@ -21,7 +21,7 @@ EXPIRING_MAX: Final = 512
 
 
 class AttemptExpiry:
-    """Counts the time of all disconnected attempts, for one leadership of this node.
+    """Counts the time of disconnected attempts, for one leadership of this node.
 
     Args:
         lease_s: the lease of a session.
@@ -35,13 +35,22 @@ class AttemptExpiry:
         self._seen_revision = -1
 
     def check(self, state: ClusterState, now_s: float) -> None:
-        """Propose the loss of each attempt whose time is over. `now_s`: monotonic seconds."""
+        """Propose the loss of each attempt of a member whose time is over. `now_s`: monotonic seconds."""
         # Only the end of a session disconnects attempts, and it changes the roster. An attempt that has left the state
         # in another way is dropped when it is due.
         if state.roster_revision != self._seen_revision or self._leases.expired(now_s):
             self._seen_revision = state.roster_revision
-            found = all_disconnected(state)
-            self._leases.watch({(run.id, a.token, a.session): a.lost_after_ms / 1000 for run, a in found}, now_s)
+            members = [id_ for id_ in state.live_attempts if id_ not in state.workers]
+            found = [each for id_ in members for each in disconnected_on(state, id_)]
+            self.watch({(run.id, a.token, a.session): a.lost_after_ms / 1000 for run, a in found}, now_s)
+        self.expire(now_s)
+
+    def watch(self, lost_after_s: dict[SessionAttempt, float], now_s: float) -> None:
+        """Count for exactly these attempts. The count of one that is new begins now."""
+        self._leases.watch(lost_after_s, now_s)
+
+    def expire(self, now_s: float) -> None:
+        """Propose the loss of each watched attempt whose time is over."""
         for attempt in self._leases.expired(now_s):
             if attempt not in self._expiring and len(self._expiring) < EXPIRING_MAX:
                 self._expiring[attempt] = asyncio.get_running_loop().create_task(self._expire(attempt))

@@ -51,6 +51,8 @@ from peercron.node.slice_mode.runner import SliceRunner
 from peercron.node.state_machine import StateMachine
 from peercron.node.suspect_members import SuspectMembers
 from peercron.node.unapplied_tokens import AccessTokens
+from peercron.node.workers import heartbeats
+from peercron.node.workers.server import WorkerServer
 
 log = logging.getLogger(__name__)
 
@@ -128,6 +130,7 @@ class Node:
         self.sessions = self._build_sessions()
         self.status = self._build_status()
         self.import_problems = ImportProblems(self.driver, self.status.name_of, self.clock.monotonic)
+        self.workers = WorkerServer(settings, identity, self.machine, self.driver, self.proposals, self.clock)
 
         # Parts that run work on this node.
         self._cluster_clock = ClusterClock(replica.clocks, self.clock)
@@ -272,6 +275,7 @@ class Node:
         """
         expelled = bool(self.membership.own.expelled)
         self._reconciler.stopping = self.slices.stopping = True
+        await self.workers.stop_serving()
         if expelled:
             self._proposer.give_up()
             self.leadership.stop()
@@ -312,6 +316,7 @@ class Node:
         self._leader_requests.close()
         self.leases.close()
         self.sessions.close()
+        self.workers.close()
         await self.driver.close()
         await self.history.close()
         self._data_dir.close()
@@ -365,6 +370,7 @@ class Node:
         self.leadership.after_turn()
         self.membership.own.after_turn(reconfigured=out.reconfigured)
         self.sessions.after_turn()
+        self.workers.after_turn()
         self._start_statistics()
         self._reconciler.after_turn(self.sessions.identity.session)
         self.slices.stopping = self.slices.stopping or bool(self.membership.own.expelled)
@@ -384,6 +390,8 @@ class Node:
                 self.leadership.begin_hand_over(body)
             elif kind == module_import_problems.MAIL:
                 self.import_problems.on_mail(peer, body)
+            elif kind in heartbeats.MAIL:
+                self.workers.on_mail(peer, kind, body)
             elif kind in leader_requests.MAIL:
                 self._leader_requests.on_mail(peer, kind, body)
             else:

@@ -18,6 +18,7 @@ from peercron.core.model.tokens import KnownTokens
 from peercron.history.damage import Loss
 from peercron.history.history_file import Answer, Gap, Question
 from peercron.node.jobs_from_modules import ModuleResult
+from peercron.node.workers.connections import Origin, WorkerConnection
 from peercron.telemetry.counters import Counters, Gauges
 
 
@@ -164,6 +165,10 @@ class NodePort(Protocol):
 
     def runs_here(self, run_id: str, token: int) -> bool:
         """Tell whether this attempt is alive on this node, even if the replicated state does not know it."""
+        ...
+
+    async def serve_worker(self, connection: WorkerConnection, origin: Origin) -> None:
+        """Authenticate the worker on a new connection, and serve it until either side closes the connection."""
         ...
 
     def alive(self) -> bool:

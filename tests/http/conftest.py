@@ -180,6 +180,9 @@ class FakeNode:
     def snapshot_blocks(self) -> Iterator[bytes]:
         return snapshot.blocks(snapshot.freeze(self.state))
 
+    async def serve_worker(self, connection, origin) -> None:
+        connection.close()
+
     def run_log_path(self, run_id: str, token: int) -> Path | None:
         path = self.folder / f"{token}.log"
         return path if path.exists() else None

@@ -36,7 +36,7 @@ STATE = "/v1/state/default/k"
 ROUTES_BY_SCOPE = {
     "": """
         GET /livez | GET /readyz | GET /openapi.json | POST /v1/hooks/{name} | POST /v1/runs/{id}:checkpoint
-        | GET / | GET /ui/{file}
+        | GET / | GET /ui/{file} | GET /v1/workers:connect
     """,
     "read": """
         GET /metrics | GET /v1/calendars | GET /v1/calendars/{name} | GET /v1/clients | GET /v1/digest | GET /v1/doctor
@@ -140,7 +140,7 @@ async def test_without_a_valid_token_only_public_routes_work(site: Site, credent
         if wanted or "hooks" in route:
             assert code(answer) == (401, "unauthenticated"), route
             assert answer.headers["WWW-Authenticate"] == "Bearer"
-        elif "checkpoint" not in route:
+        elif "checkpoint" not in route and ":connect" not in route:
             assert answer.status == 200, route
 
 

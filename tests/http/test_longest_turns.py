@@ -229,11 +229,12 @@ async def use_shared_data(walk: Walk) -> None:
     await walk.ask(f"DELETE {queue}/items")
     await walk.ask("DELETE /v1/queues/many/queue-1/items")
     await walk.ask("DELETE /v1/queues/many/queue-1")
-    await walk.measure("GET /v1/frames", open_frames(walk.site))
+    await walk.measure("GET /v1/frames", open_socket(walk.site, "/v1/frames"))
+    await walk.measure("GET /v1/workers:connect", open_socket(walk.site, "/v1/workers:connect"))
 
 
-async def open_frames(site: Site) -> None:
-    async with site.session.ws_connect(f"{site.url}/v1/frames"):
+async def open_socket(site: Site, path: str) -> None:
+    async with site.session.ws_connect(f"{site.url}{path}"):
         pass
 
 

@@ -25,13 +25,11 @@ from peercron.core.validation.members import flaw_of_info
 def open_worker_session(state: ClusterState, command: OpenWorkerSession) -> Verdict:
     """Open the session of a worker. Returns the session's number."""
     info, known, token = command.info, state.workers.get(command.info.id), _token(state, command)
-    if (refused := _flaw(state, command) or _stranger(state, command, known, token)) is not None:
+    if (refused := refusal_to_open(state, command)) is not None:
         return refused
-    if known is not None and known.open and (known.session, known.info) == (command.session, info):
+    if _is_repeated(command, known):
         return Done(state.index, command.session)
     group, token_name = (known.group, known.token_name) if known else (token.group, token.name) if token else ("", "")
-    if (refused := _old_session(state, command, known) or _no_place(state, command, group)) is not None:
-        return refused
     _take_name(state, command)
     opened = Worker(
         *(info, command.session, True, state.now_ms),
@@ -53,6 +51,20 @@ def open_worker_session(state: ClusterState, command: OpenWorkerSession) -> Verd
         adopt(state, opened, command.adopt)
         lose_or_disconnect(state, known, coded("session_replaced", known.session, info.name), successor=info)
     return Done(state.index, command.session)
+
+
+def refusal_to_open(state: ClusterState, command: OpenWorkerSession) -> Refused | None:
+    """Return why the command is refused in this state, or None. Changes nothing, so a voter can ask beforehand."""
+    known, token = state.workers.get(command.info.id), _token(state, command)
+    refused = _flaw(state, command) or _stranger(state, command, known, token)
+    if refused is not None or _is_repeated(command, known):
+        return refused
+    group = known.group if known else token.group if token else ""
+    return _old_session(state, command, known) or _no_place(state, command, group)
+
+
+def _is_repeated(command: OpenWorkerSession, known: Worker | None) -> bool:
+    return known is not None and known.open and (known.session, known.info) == (command.session, command.info)
 
 
 def end_session(state: ClusterState, worker: Worker) -> None:

@@ -1,0 +1,155 @@
+"""Decides about a worker's `Hello`: authenticates the worker, and finds or opens its session."""
+
+from __future__ import annotations
+
+import asyncio
+import hmac
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import Final
+
+from peercron.api.credentials import digest_of
+from peercron.config.settings import Settings
+from peercron.core.apply.workers.sessions import refusal_to_open
+from peercron.core.cluster_state import ClusterState
+from peercron.core.command_result import Refusal, Refused
+from peercron.core.commands.workers import OpenWorkerSession
+from peercron.core.feature_level import SINCE
+from peercron.core.model.tokens import Scope
+from peercron.core.model.workers import Worker
+from peercron.core.reasons import shortened, words
+from peercron.core.views.json_rows import instant
+from peercron.errors import NoLeader
+from peercron.node.workers.connections import Origin
+from peercron.wire import worker_messages as codes
+from peercron.wire.worker_messages import Expired, Hello, Rejected
+
+#: The largest session number. The history file and JSON readers must be able to hold it.
+SESSION_MAX: Final = (1 << 63) - 1
+REASON_CHARS_MAX: Final = 1_000
+NEW_TOKEN: Final = "create one with `peercron token create NAME --scope worker --group GROUP`, and give --token-file"
+WAS_REMOVED: Final = Rejected(
+    codes.REMOVED,
+    "this worker was removed from the cluster; to join again, start it with an empty data directory",
+    retry=False,
+)
+
+
+def unavailable(reason: str) -> Rejected:
+    return Rejected(codes.UNAVAILABLE, reason, retry=True)
+
+
+class SharedBarrier:
+    """Passes one read barrier at a time. All callers that arrive meanwhile share the next one."""
+
+    def __init__(self, barrier: Callable[[], Awaitable[None]]) -> None:
+        self._barrier = barrier
+        self._current: asyncio.Task[bool] | None = None
+        self._next: asyncio.Task[bool] | None = None
+
+    async def passed(self) -> bool:
+        """Return True when the state has every write from before this call, or False if no leader has answered."""
+        if self._next is None:
+            self._next = asyncio.get_running_loop().create_task(self._pass(self._current))
+        return await asyncio.shield(self._next)
+
+    def close(self) -> None:
+        for task in (self._current, self._next):
+            if task is not None:
+                task.cancel()
+
+    async def _pass(self, before: asyncio.Task[bool] | None) -> bool:
+        if before is not None:
+            await asyncio.wait([before])
+        self._current, self._next = self._next, None
+        try:
+            await self._barrier()
+        except NoLeader:
+            return False
+        return True
+
+
+def objection_to_origin(settings: Settings, origin: Origin) -> Rejected | None:
+    """Return why this node's settings allow no worker on this connection, or None."""
+    if settings.secret is None:
+        reason = "workers need a cluster with a secret; start all members with --secret-file"
+        return Rejected(codes.UNAUTHORIZED, reason, retry=False)
+    if not (origin.is_private or settings.insecure):
+        reason = "workers on other hosts need TLS; start the members with --tls-cert and --tls-key, or with --insecure"
+        return Rejected(codes.UNAUTHORIZED, reason, retry=False)
+    return None
+
+
+def objection_to_identity(state: ClusterState, hello: Hello, token: str, cluster: str, now_ms: int) -> Rejected | None:
+    """Return why neither its key nor its token admits the worker, or None. `cluster`: the id of this cluster."""
+    if state.level < SINCE[OpenWorkerSession]:
+        return Rejected(codes.UNSUPPORTED, "some members are too old for workers; upgrade all members", retry=True)
+    known = state.workers.get(hello.info.id)
+    has_key = known is not None and hmac.compare_digest(known.key_digest, digest_of(hello.key))
+    if not has_key and hello.cluster not in ("", cluster):
+        reason = "this worker belongs to another cluster; check --addr, or start it with an empty data directory"
+        return Rejected(codes.OTHER_CLUSTER, reason, retry=False)
+    if hello.info.id in state.removed_workers or (known is not None and known.removed):
+        return WAS_REMOVED
+    if not state.tokens:
+        reason = "workers need a cluster with access tokens; run `peercron token create NAME --scope admin` first"
+        return Rejected(codes.UNAUTHORIZED, reason, retry=has_key)
+    if has_key:
+        return None
+    if known is not None:
+        reason = "the cluster knows another key for this worker; start it with an empty data directory"
+        return Rejected(codes.UNAUTHORIZED, reason, retry=False)
+    problem = _problem_of_token(state, token, now_ms)
+    return Rejected(codes.UNAUTHORIZED, f"{problem}; {NEW_TOKEN}", retry=False) if problem else None
+
+
+def _problem_of_token(state: ClusterState, shown: str, now_ms: int) -> str:
+    if not shown:
+        return "the cluster does not know this worker, so it needs a worker token"
+    token = state.tokens.get(digest_of(shown))
+    if token is None:
+        return "unknown worker token: it is mistyped or revoked, or was made for another cluster"
+    if Scope.WORKER not in token.scopes or not token.group:
+        return f"token {token.name} is no worker token"
+    # The cluster's time stands still while nothing is committed. So the token also expires by this node's clock.
+    if not token.alive(max(state.now_ms, now_ms)):
+        return f"token {token.name} expired at {instant(token.expires_ms)}"
+    return ""
+
+
+def session_for(
+    state: ClusterState, hello: Hello, token: str, *, lease_ms: int, term: int
+) -> Worker | OpenWorkerSession | Rejected | Expired:
+    """Return the row of the open session, the command that opens it, or the answer. Call this after a read barrier."""
+    known = state.workers.get(hello.info.id)
+    is_open = known is not None and known.open
+    if known is not None and is_open and known.session == hello.session and known.info.place == hello.info.place:
+        # After a barrier, the state is older than the worker's only if the cluster has lost data.
+        return known if state.index >= hello.state_index else Expired(known.session)
+    last = known.session if known is not None else 0
+    if hello.state_index or 0 < hello.session <= last:
+        return Expired(last)
+    if known is not None and is_open and (not known.info.place or known.info.place != hello.info.place):
+        reason = "this worker has an open session on another host, or from before a reboot; that session must expire"
+        return Rejected(codes.SESSION_IN_USE, reason, retry=True, term=term)
+    if hello.session > SESSION_MAX or not hello.key:
+        return Rejected(Refusal.INVALID, f"a worker needs a key, and a session number up to {SESSION_MAX}", retry=False)
+    live = state.live_attempts.get(hello.info.id, {})
+    command = OpenWorkerSession(
+        replace(hello.info, address="", http=""),
+        hello.session,
+        key_digest=digest_of(hello.key),
+        lease_ms=lease_ms,
+        token_digest=digest_of(token) if token else b"",
+        adopt=tuple({held: None for held in hello.held if live.get(held[0]) == held[1]}),
+        ephemeral=hello.ephemeral,
+    )
+    refused = refusal_to_open(state, command)  # a worker that asks again and again must not fill the log
+    return command if refused is None else rejection(refused, term)
+
+
+def rejection(refused: Refused, term: int) -> Rejected:
+    """Return the answer to a worker whose session the cluster does not open."""
+    is_final = refused.code in {Refusal.REMOVED, Refusal.WIPED, Refusal.INVALID, Refusal.CONFLICT}
+    reason = words(shortened(refused.detail, REASON_CHARS_MAX))
+    return Rejected(refused.code.value, reason, retry=not is_final, term=term)
