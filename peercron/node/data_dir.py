@@ -1,37 +1,24 @@
-"""Data directory: the identity of this member, and a lock so that only one process uses it."""
+"""Data directory of a member: its identity and its own secret."""
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import json
-import os
 import secrets
-import threading
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, replace
-from pathlib import Path
 from typing import Final
 
 from peercron.errors import ConfigError, DataDirError, Problem, TooOld
-from peercron.host.full_disk_errors import disk_full
-from peercron.host.machine import machine_identity
+from peercron.host.locked_directory import SESSION_STEP, LockedDirectory
 
 FORMAT: Final = 2
 #: The file with this node's own secret. If the cluster has no shared secret, this secret signs the HTTP credentials of
 #: root and of runs. Any user who can read the file can then send requests to this node as root.
 OWN_SECRET: Final = "root.secret"
 OWN_SECRET_BYTES: Final = 32
-#: A session number is `count * SESSION_STEP + random part`, where `count` is the number of sessions so far. Because of
-#: the random part, two processes that start from copies of one directory almost certainly get different numbers.
-SESSION_STEP: Final = 1_000_000
 #: If a file with this name exists, the directory must not be used any more. The file contains the reason.
 RETIRED: Final = "retired"
-#: At each boot, the kernel puts a new random id into this file.
-BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
-#: Maximum number of tries to lock the node's directory, and the pause between two tries. One try is not enough: an
-#: application with embedded nodes takes this lock for a moment to test whether a node runs (`embedded.address_claims`).
-LOCK_TRIES, LOCK_PAUSE_S = 10, 0.02
 #: Advice for users with a damaged data directory.
 REJOIN_ADVICE: Final = (
     "remove this node with `peercron member remove` at another node, then start it with an empty --data-dir and --join;"
@@ -87,32 +74,8 @@ def is_of_copy(opened: int, session: int) -> bool:
     return opened != session and opened // SESSION_STEP >= session // SESSION_STEP
 
 
-class DataDir:
-    """The data directory, locked for this process.
-
-    Args:
-        path: the directory. It is created if it does not exist.
-
-    Raises:
-        DataDirError: it cannot be used, or another process uses it.
-    """
-
-    def __init__(self, path: Path) -> None:
-        self.path = path
-        try:
-            path.mkdir(mode=0o700, parents=True, exist_ok=True)
-            self._lock = os.open(path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-            _take_lock(self._lock)
-        except BlockingIOError:
-            os.close(self._lock)
-            raise DataDirError(
-                f"{path} is in use by another peercron node; each node needs its own --data-dir"
-            ) from None
-        except OSError as error:
-            raise disk_full(error, path) or DataDirError(f"{path} cannot be used: {error.strerror}") from error
-
-    def close(self) -> None:
-        os.close(self._lock)
+class DataDir(LockedDirectory):
+    """The data directory of a member, locked for this process."""
 
     def identify(self, name: str, address: str, peers: Sequence[str], fresh: Callable[[], str]) -> Identity:
         """Return the identity of this member. In a new directory, first create the identity of a founder.
@@ -166,8 +129,7 @@ class DataDir:
 
     def next_session(self, identity: Identity) -> Identity:
         """Save the identity with the next session number durably, and return it."""
-        count = identity.session // SESSION_STEP + 1
-        following = replace(identity, session=count * SESSION_STEP + self._random_below(SESSION_STEP))
+        following = replace(identity, session=self.session_after(identity.session))
         self.write(following)
         return following
 
@@ -178,7 +140,7 @@ class DataDir:
             DataDirError: the directory cannot be written. If the disk is full, the subclass DiskFull is raised.
         """
         document = {"format": FORMAT, **asdict(identity), "place": self._place()}
-        self._store(json.dumps(document, indent=1) + "\n")
+        self._store(json.dumps(document, indent=1) + "\n", "identity.json")
 
     def was_moved(self) -> bool:
         """Return whether the directory was copied, or the machine restarted, since the identity was written.
@@ -188,15 +150,6 @@ class DataDir:
         """
         last = json.loads(self._load() or "{}").get("place")
         return last is not None and last != self._place()
-
-    def place(self) -> str:
-        """Return `MemberInfo.place`. Without the id of the boot it is unknown, because a clone has the same inodes."""
-        place = self._place()
-        return "" if place.startswith(" ") else _digest(place)
-
-    def machine(self) -> str:
-        """Return `MemberInfo.machine`, or "" if the hardware is unknown."""
-        return _digest(machine) if (machine := self._machine()) else ""
 
     def read(self) -> Identity | None:
         """Return the identity; None if the directory is new.
@@ -235,85 +188,12 @@ class DataDir:
         except OSError as error:
             raise DataDirError(f"{path} is unreadable: {error.strerror}") from error
 
-    def read_note(self, name: str) -> str | None:
-        """Return the content of a small file in the directory; None if there is no such file."""
-        try:
-            return (self.path / name).read_text(encoding="utf-8")
-        except FileNotFoundError:
-            return None
-
     def forget(self) -> None:
         """Delete the identity, so that the directory counts as new."""
         self.remove_note("identity.json")
-
-    def write_note(self, name: str, text: str) -> None:
-        """Write a small file durably. Raises DataDirError if that fails."""
-        self._store(text, name)
-
-    def remove_note(self, name: str) -> None:
-        (self.path / name).unlink(missing_ok=True)
-
-    # Methods for randomness and files. The simulator overrides them.
-
-    def _place(self) -> str:
-        """Return a text that changes when the machine restarts, and when the directory is copied."""
-        try:
-            boot = BOOT_ID.read_text(encoding="ascii").strip()
-        except OSError:
-            boot = ""
-        file = os.fstat(self._lock)
-        return f"{boot} {file.st_dev}:{file.st_ino}"
-
-    def _machine(self) -> str:
-        """Return a text that a restart of the machine keeps, and a copy of the directory changes. Empty: unknown."""
-        hardware = machine_identity()
-        return hardware and f"{hardware} {os.fstat(self._lock).st_ino}"
-
-    def _random_below(self, limit: int) -> int:
-        return secrets.randbelow(limit)
 
     def _load(self) -> str | None:
         try:
             return (self.path / "identity.json").read_text(encoding="utf-8")
         except FileNotFoundError:
             return None
-
-    def _store(self, text: str, name: str = "identity.json") -> None:
-        """Write a file atomically and durably. Only its owner can read it."""
-        unfinished = self.path / f"{name}.new"
-        try:
-            with open(unfinished, "w", encoding="utf-8", opener=_private) as file:
-                file.write(text)
-                file.flush()
-                os.fsync(file.fileno())
-            os.replace(unfinished, self.path / name)
-            folder = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
-            try:
-                os.fsync(folder)
-            finally:
-                os.close(folder)
-        except OSError as error:
-            cannot = DataDirError(f"{self.path} cannot be written: {error.strerror}")
-            raise disk_full(error, self.path) or cannot from error
-
-
-def _digest(text: str) -> str:
-    """Return a short digest. The machine ID is confidential, so it must not enter the replicated state."""
-    return hashlib.blake2b(text.encode(), digest_size=16, person=b"peercron").hexdigest()
-
-
-def _take_lock(descriptor: int) -> None:
-    """Lock an open file. Raises BlockingIOError if another process holds the lock."""
-    for left in reversed(range(LOCK_TRIES)):
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            if not left:
-                raise
-            threading.Event().wait(LOCK_PAUSE_S)
-        else:
-            return
-
-
-def _private(path: str, flags: int) -> int:
-    return os.open(path, flags, 0o600)

@@ -44,15 +44,16 @@ from peercron.node.module_import_problems import ImportProblems
 from peercron.node.open_data_dir import identify, member_info, open_replica
 from peercron.node.planner_loop import PlannerLoop
 from peercron.node.proposals import Proposals
-from peercron.node.reconciler import Reconciler
 from peercron.node.slice_mode.clock_check import ClockCheck
 from peercron.node.slice_mode.journal import SliceJournal
 from peercron.node.slice_mode.runner import SliceRunner
+from peercron.node.state_assignments import StateAssignments
 from peercron.node.state_machine import StateMachine
 from peercron.node.suspect_members import SuspectMembers
 from peercron.node.unapplied_tokens import AccessTokens
 from peercron.node.workers import heartbeats
 from peercron.node.workers.server import WorkerServer
+from peercron.reconciler.reconciler import Reconciler
 
 log = logging.getLogger(__name__)
 
@@ -136,6 +137,7 @@ class Node:
         self._cluster_clock = ClusterClock(replica.clocks, self.clock)
         self._clock_check = ClockCheck(replica.clocks)
         self.supervisor = dependencies.executor(self._attempt_started, self._attempt_finished)
+        self._assignments = self._build_assignments()
         self._reconciler = self._build_reconciler()
         self.slices = self._build_slices(SliceJournal(dependencies.slice_disk()))
         self.history = History(self.machine, dependencies.history_file(identity), self.clock.wall_ms)
@@ -189,13 +191,19 @@ class Node:
             now_s=self.clock.monotonic,
         )
 
-    def _build_reconciler(self) -> Reconciler:
-        return Reconciler(
+    def _build_assignments(self) -> StateAssignments:
+        return StateAssignments(
+            self.machine,
             member_id=self.member_id,
             name=lambda: self.membership.own.name,
             url=self.settings.http_url,
             credential_of=partial(run_credential, self.credential_key, self.settings.cluster),
-            machine=self.machine,
+        )
+
+    def _build_reconciler(self) -> Reconciler:
+        return Reconciler(
+            node_id=self.member_id,
+            source=self._assignments,
             clock=self.clock,
             submit=self.proposals.submit,
             supervisor=self.supervisor,
@@ -208,7 +216,7 @@ class Node:
             machine=self.machine,
             clock=self.clock,
             journal=journal,
-            spec=self._reconciler.spec,
+            spec=self._assignments.spec_of,
             clock_problem=self._clock_problem,
             submit=self.proposals.submit,
             can_report=self._can_propose,

@@ -2,31 +2,20 @@
 
 from __future__ import annotations
 
-from asyncio import Future
-from types import SimpleNamespace
-from typing import Any
-
 import pytest
 
-from peercron.clock import ManualClock
 from peercron.core.cluster_state import ClusterState
-from peercron.core.command_result import Verdict
-from peercron.core.commands import Command
 from peercron.core.commands.external_triggers import CallHook
 from peercron.core.commands.runs import Contend, PlaceRun, RunJob
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.policies import Mode, OnDisconnect
 from peercron.core.model.triggers import HookTrigger
-from peercron.core.reconciler.assignments import assignments, attempt_rows
+from peercron.core.reconciler.assignments import assignments
 from peercron.core.reconciler.attempts import Start, decide
 from peercron.execution.interfaces import AttemptSpec
-from peercron.node.reconciler import Reconciler
+from peercron.node.state_assignments import StateAssignments
 from peercron.node.state_machine import StateMachine
 from tests.core.builders import NOW, attempt_of, cluster, done, fired, only_run, put
-
-
-def _submit(command: Command, timeout_s: float) -> Future[Verdict]:
-    raise AssertionError("this test submits nothing")
 
 
 def spec_of(state: ClusterState) -> AttemptSpec:
@@ -35,18 +24,10 @@ def spec_of(state: ClusterState) -> AttemptSpec:
     assert isinstance(start, Start)
     machine = StateMachine("id-a")
     machine.state = state
-    supervisor: Any = SimpleNamespace()
-    reconciler = Reconciler(
-        member_id="id-a",
-        name=lambda: "a",
-        url="http://a",
-        credential_of=lambda *_: "credential",
-        machine=machine,
-        clock=ManualClock(),
-        submit=_submit,
-        supervisor=supervisor,
+    source = StateAssignments(
+        machine, member_id="id-a", name=lambda: "a", url="http://a", credential_of=lambda *_: "credential"
     )
-    return reconciler.spec(attempt_rows(state, start.run_id), held=start.held)
+    return source.spec((start.run_id, start.token), held=start.held)
 
 
 def test_a_run_sees_its_parameters() -> None:

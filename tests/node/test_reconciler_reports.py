@@ -22,9 +22,10 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import HttpTask
 from peercron.errors import NoLeader
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
-from peercron.node import reconciler as dispatching
-from peercron.node.reconciler import Reconciler
+from peercron.node.state_assignments import StateAssignments
 from peercron.node.state_machine import StateMachine
+from peercron.reconciler import reconciler as dispatching
+from peercron.reconciler.reconciler import Reconciler
 from tests.core.builders import NOW, cluster, fired, put
 from tests.manual_time_loop import run_in_manual_time
 
@@ -66,11 +67,10 @@ class Stage:
         )
         self.supervisor = supervisor
         self.reconciler = Reconciler(
-            member_id="id-a",
-            name=lambda: "a",
-            url="http://a",
-            credential_of=lambda *_: "credential",
-            machine=machine,
+            node_id="id-a",
+            source=StateAssignments(
+                machine, member_id="id-a", name=lambda: "a", url="http://a", credential_of=lambda *_: "credential"
+            ),
             clock=ManualClock(),
             submit=self.submit,
             supervisor=supervisor,

@@ -14,8 +14,8 @@ from peercron.core.queries.disconnected_attempts import all_disconnected, is_dis
 from peercron.core.reconciler import assignments
 from peercron.node import Node
 from peercron.node.attempt_expiry import AttemptExpiry
-from peercron.node.attempt_extensions import AttemptExtensions
-from peercron.node.reconciler import Reconciler
+from peercron.reconciler.attempt_extensions import AttemptExtensions
+from peercron.reconciler.reconciler import Reconciler
 from tests.sim.nodes.mutants import Broken, instead
 
 extend, check, watch = AttemptExtensions._extend, AttemptExpiry.check, AttemptLeases.watch

@@ -1,10 +1,10 @@
-"""Starts and stops this node's attempts as the replicated state says, and reports their results to the cluster."""
+"""Starts and stops this node's attempts as its assignments say, and reports their results to the cluster."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Coroutine
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
@@ -14,11 +14,8 @@ from peercron.core.command_result import Refusal, Refused
 from peercron.core.commands import Command
 from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptReady, AttemptStarted, Contend
 from peercron.core.limits import CALLS_PER_UNSTARTED, LOST_AFTER_MS_MAX
-from peercron.core.model.runs import Attempt, AttemptState, Run
-from peercron.core.queries.capacity import is_repeatable_call, room_on
-from peercron.core.queries.member_names_and_sessions import has_open_session
+from peercron.core.model.runs import AttemptState
 from peercron.core.reasons import words
-from peercron.core.reconciler.assignments import AttemptRows, assignments, attempt_rows
 from peercron.core.reconciler.attempts import (
     CancelUnstarted,
     Instruction,
@@ -28,17 +25,13 @@ from peercron.core.reconciler.attempts import (
     Start,
     StartPrepared,
     Stop,
-    can_give_back,
     decide,
-    has_ended,
 )
-from peercron.core.reconciler.spec_builder import build_spec
 from peercron.errors import ProposalError
 from peercron.execution import reasons
-from peercron.execution.interfaces import AttemptResult, AttemptSpec, Executor
-from peercron.node.attempt_extensions import AttemptExtensions
-from peercron.node.proposals import Submit
-from peercron.node.state_machine import StateMachine
+from peercron.execution.interfaces import AttemptResult, Executor
+from peercron.reconciler.attempt_extensions import AttemptExtensions
+from peercron.reconciler.interfaces import AssignmentSource, Submit
 
 log = logging.getLogger(__name__)
 
@@ -71,16 +64,13 @@ NOT_STARTED: Final = frozenset({AttemptState.ASSIGNED, AttemptState.READY})
 
 
 class Reconciler:
-    """Starts and stops attempts, until this node runs exactly those that the state assigns to it.
+    """Starts and stops attempts, until this node runs exactly those that are assigned to it.
 
     Args:
-        member_id: the id of this node.
-        name: returns the node's name, for the environment of runs.
-        url: the node's base URL, for the environment of runs.
-        credential_of: takes a run id and a fencing token, and returns the credential of this attempt.
-        machine: holds the replicated state.
+        node_id: the id of this member or worker.
+        source: has the assignments.
         clock: monotonic time, for the lease.
-        submit: submits a command, see `Proposals.submit`.
+        submit: submits a report to the cluster.
         supervisor: runs the attempts.
         lost_after_max_ms: the largest `lost_after` that this node asks for.
     """
@@ -88,20 +78,17 @@ class Reconciler:
     def __init__(
         self,
         *,
-        member_id: str,
-        name: Callable[[], str],
-        url: str,
-        credential_of: Callable[[str, int], str],
-        machine: StateMachine,
+        node_id: str,
+        source: AssignmentSource,
         clock: Clock,
         submit: Submit,
         supervisor: Executor,
         lost_after_max_ms: int = LOST_AFTER_MS_MAX,
     ) -> None:
-        self._member_id, self._name, self._url, self._credential_of = member_id, name, url, credential_of
-        self._machine, self._clock, self._submit, self._supervisor = machine, clock, submit, supervisor
+        self._node_id, self._source = node_id, source
+        self._clock, self._submit, self._supervisor = clock, submit, supervisor
         supervisor.on_ready = self._report_ready
-        self._extensions = AttemptExtensions(machine, clock, submit, supervisor, lost_after_max_ms)
+        self._extensions = AttemptExtensions(source, clock, submit, supervisor, lost_after_max_ms)
         #: (run id, token) of the attempts that this or an earlier process of the node has launched. An attempt is
         #: removed when its process has ended and the replicated state no longer lists it as live.
         self._launched: dict[tuple[str, int], None] = {}
@@ -149,19 +136,22 @@ class Reconciler:
                     await asyncio.sleep(RESTART_POLL_S)
         self._extensions.pass_on()
 
-    def after_turn(self, session: int) -> None:
-        """Start and stop attempts if the state has changed. Called after each turn of the consensus loop."""
-        state = self._machine.state
+    def after_turn(self, session: int, *, always: bool = False) -> None:
+        """Start and stop attempts if the state index has changed, or `always`. Call this often while attempts exist."""
         self._session = session
         if not self._lacks_session():
             self._extensions.ask()
-        if state.index == self._seen_index:
+        if self._source.index == self._seen_index and not always:
             return
-        self._seen_index = state.index
+        self._seen_index = self._source.index
         self._extensions.pass_on()
         self._forget_ended()
-        for instruction in decide(assignments(state, self._member_id, session), self._launched.keys()):
-            self._carry_out(instruction)
+        instructions = decide(self._source.assignments(session), self._launched.keys())
+        # After a wrong `confirm-down`, an attempt that the cluster has given up may still be ending here.
+        running = self._supervisor.running
+        ending = {each.run_id for each in instructions if type(each) is Stop and (each.run_id, each.token) in running}
+        for instruction in instructions:
+            self._carry_out(instruction, ending)
 
     def extend_lease(self, stop_at_s: float, renew_s: float) -> None:
         """Let attempts start until `renew_s` before the lease ends.
@@ -179,22 +169,21 @@ class Reconciler:
         If the attempt ends during this delay, one report contains its start and its end. The delay is shorter while
         this node can take no more attempts; see SHORT_WITHOUT_ROOM_S.
         """
-        state, command = self._machine.state, AttemptStarted(run_id, token, started_ms)
+        command = AttemptStarted(run_id, token, started_ms)
         self._extensions.started((run_id, token))
-        if state.level < DETAILS_LEVEL:
+        if self._source.level < DETAILS_LEVEL:
             self._background(self._report_start(command))
             return
         timer = asyncio.get_running_loop().call_later(
-            self._start_delay_s(run_id), self._report_start_now, run_id, token
+            self._start_delay_s(run_id, token), self._report_start_now, run_id, token
         )
         self._starts[run_id, token] = command, timer
 
-    def _start_delay_s(self, run_id: str) -> float:
-        state = self._machine.state
-        if room_on(state, self._member_id):
+    def _start_delay_s(self, run_id: str, token: int) -> float:
+        if self._source.has_room():
             return SHORT_S
-        run = state.runs.get(run_id)
-        return SHORT_WITHOUT_ROOM_S * (CALLS_PER_UNSTARTED if run is not None and is_repeatable_call(run) else 1)
+        terms = self._source.terms((run_id, token))
+        return SHORT_WITHOUT_ROOM_S * (CALLS_PER_UNSTARTED if terms is not None and terms.is_repeatable_call else 1)
 
     def _report_ready(self, run_id: str, token: int) -> None:
         """Report that an attempt is prepared and is waiting for the other shards of its run."""
@@ -214,7 +203,7 @@ class Reconciler:
             result.exit_code,
             result.reason,
             result.output_tail,
-            **_details(result) if self._machine.state.level >= DETAILS_LEVEL else {},
+            **_details(result) if self._source.level >= DETAILS_LEVEL else {},
         )
         self._ends.append(command)
         if self._ends_timer is None:
@@ -237,26 +226,22 @@ class Reconciler:
         if self._ends_timer is not None:
             self._ends_timer.cancel()
 
-    def _carry_out(self, instruction: Instruction) -> None:
+    def _carry_out(self, instruction: Instruction, ending: set[str]) -> None:
         if self.stopping and self._give_back(instruction):
             return
         match instruction:
-            case Start() | ReportStart() if self._must_wait(instruction):
+            case Start() | ReportStart() if self._must_wait() or instruction.run_id in ending:
                 # Start nothing now, and check again after the next turn. The attempt starts once the lease is renewed.
                 # If the node stops or its session expires first, another node gets the run.
                 self._seen_index = -1
             case Start(run_id, token, held):
-                rows = attempt_rows(self._machine.state, run_id)
-                self._launched[run_id, token] = None
-                self._supervisor.launch(self.spec(rows, held=held))
-                self._extensions.add((run_id, token))
-                log.info("attempt_started", extra=_log_fields(rows.run, rows.attempt))
+                self._launch(run_id, token, held=held)
             case Stop(run_id, token, reason):
                 if (run_id, token) in self._supervisor.running and self._claim(instruction):
                     self._supervisor.stop(run_id, token, reason)
             case ReportStart(run_id, token):
                 if self._claim(instruction):
-                    started = AttemptStarted(run_id, token, self._machine.state.now_ms)
+                    started = AttemptStarted(run_id, token, self._source.now_ms)
                     self._background(self._report_once(self._with_first_value(started)), instruction)
             case ReportReady(run_id, token):
                 if (run_id, token) in self._supervisor.ready and self._claim(instruction):
@@ -265,19 +250,25 @@ class Reconciler:
                 self._supervisor.release(run_id, token)
             case JoinContest(run_id):
                 if not self.stopping and self._claim(instruction):
-                    self._background(self._report_once(Contend(run_id, self._member_id, self._session)), instruction)
+                    self._background(self._report_once(Contend(run_id, self._node_id, self._session)), instruction)
             case CancelUnstarted(run_id, token, reason):
                 if self._claim(instruction):
-                    now_ms = self._machine.state.now_ms
+                    now_ms = self._source.now_ms
                     end = AttemptFinished(run_id, token, AttemptState.CANCELLED, now_ms, reason=reason)
                     self._background(self._report_once(end), instruction)
 
-    def _must_wait(self, start: Start | ReportStart) -> bool:
-        if self.stopping or self._clock.monotonic() >= self._may_start_until_s:
-            return True
-        # After a wrong `confirm-down`, an attempt that the cluster has given up may still be ending here.
-        run = self._machine.state.runs[start.run_id]
-        return any((run.id, earlier.token) in self._supervisor.running for earlier in run.attempts[:-1])
+    def _must_wait(self) -> bool:
+        return self.stopping or self._clock.monotonic() >= self._may_start_until_s
+
+    def _launch(self, run_id: str, token: int, *, held: bool) -> None:
+        spec = self._source.spec((run_id, token), held=held)
+        if spec is None:
+            self._seen_index = -1
+            return
+        self._launched[run_id, token] = None
+        self._supervisor.launch(spec)
+        self._extensions.add((run_id, token))
+        log.info("attempt_started", extra={"job": spec.job_key, "run": run_id, "attempt": spec.attempt, "token": token})
 
     def _give_back(self, instruction: Instruction) -> bool:
         """Report an attempt as lost instead of starting it, so that its run need not wait until this node has stopped.
@@ -287,12 +278,12 @@ class Reconciler:
         match instruction:
             case Start(run_id, token):
                 # With at_most_once, the cluster records the start before the process exists.
-                is_recorded = attempt_rows(self._machine.state, run_id).attempt.state is AttemptState.STARTED
+                is_recorded = self._source.state_of((run_id, token)) is AttemptState.STARTED
             case ReportStart(run_id, token):
                 is_recorded = False
             case _:
                 return False
-        if not is_recorded and not can_give_back(self._machine.state, self._member_id, run_id):
+        if not is_recorded and not self._source.can_give_back(run_id):
             return False
         self._launched[run_id, token] = None
         now_ms, reason = self._clock.wall_ms(), reasons.not_started(reasons.NODE_STOPPING)
@@ -312,18 +303,13 @@ class Reconciler:
 
     def _forget_ended(self) -> None:
         for key in list(self._launched):
-            if key not in self._supervisor.running and has_ended(self._machine.state, self._member_id, *key):
+            if key not in self._supervisor.running and self._source.has_ended(key):
                 del self._launched[key]
                 self._extensions.remove(key)
                 self._supervisor.forget(*key)
         self._in_progress = {
             i for i in self._in_progress if not isinstance(i, Stop) or (i.run_id, i.token) in self._launched
         }
-
-    def spec(self, rows: AttemptRows, *, held: bool = False) -> AttemptSpec:
-        """Return what the supervisor needs to run an attempt on this node."""
-        credential = self._credential_of(rows.run.id, rows.attempt.token)
-        return build_spec(self._machine.state, rows, node=self._name(), url=self._url, credential=credential, held=held)
 
     async def _report_once(self, command: Command) -> None:
         try:
@@ -346,9 +332,7 @@ class Reconciler:
 
     def _is_unstarted(self, run_id: str, token: int) -> bool:
         """Return whether the attempt runs here, and the state does not know yet that it has started."""
-        run = self._machine.state.runs.get(run_id)
-        attempt = run.live_attempt if run is not None and (run_id, token) in self._supervisor.running else None
-        return attempt is not None and attempt.token == token and attempt.state in NOT_STARTED
+        return (run_id, token) in self._supervisor.running and self._source.state_of((run_id, token)) in NOT_STARTED
 
     def _report_ends(self) -> None:
         if self._ends_timer is not None:
@@ -384,7 +368,7 @@ class Reconciler:
 
     def _lacks_session(self) -> bool:
         """Return whether the cluster would refuse each report now, because this node's session is not open."""
-        return bool(self._session) and not has_open_session(self._machine.state, self._member_id, self._session)
+        return bool(self._session) and not self._source.is_open(self._session)
 
     def _background(self, work: Coroutine[Any, Any, None], instruction: Instruction | None = None) -> None:
         task = asyncio.get_running_loop().create_task(work)
@@ -403,7 +387,3 @@ def _details(result: AttemptResult) -> dict[str, Any]:
     """Return the fields of `AttemptFinished` that members of release 0.2.0 do not know."""
     started_ms = NEVER_STARTED if result.never_started else result.started_ms or 0
     return {"started_ms": started_ms, "result": result.result, "cpu_ms": result.cpu_ms, "peak_bytes": result.peak_bytes}
-
-
-def _log_fields(run: Run, attempt: Attempt) -> dict[str, object]:
-    return {"job": run.job_key, "run": run.id, "attempt": attempt.n, "token": attempt.token}

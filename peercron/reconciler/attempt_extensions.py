@@ -9,13 +9,11 @@ from typing import Final
 
 from peercron.clock import Clock
 from peercron.core.commands.runs import ExtendAttempt
-from peercron.core.model.runs import AttemptState, Run
-from peercron.core.queries.disconnected_attempts import is_disconnected
-from peercron.core.reconciler.lost_after import lost_after_range
+from peercron.core.model.runs import AttemptState
+from peercron.core.reconciler.assignments import AttemptTerms
 from peercron.errors import ProposalError
 from peercron.execution.interfaces import Executor
-from peercron.node.proposals import Submit
-from peercron.node.state_machine import StateMachine
+from peercron.reconciler.interfaces import AssignmentSource, Key, Submit
 
 log = logging.getLogger(__name__)
 
@@ -24,8 +22,6 @@ ASK_EVERY_S: Final = 0.25
 ASK_TIMEOUT_S: Final = 2.0
 #: Maximum number of requests that wait for their verdict. Further attempts ask at a later check.
 ASKING_MAX: Final = 1_024
-
-Key = tuple[str, int]  # (run id, token)
 
 
 @dataclass(slots=True)
@@ -43,15 +39,17 @@ class AttemptExtensions:
     waits for it.
 
     Args:
-        machine: holds the replicated state.
+        source: has the committed values.
         clock: measures the age of attempts.
-        submit: submits a command, see `Proposals.submit`.
+        submit: submits a command to the cluster.
         supervisor: runs the attempts.
         most_ms: the largest value that this node asks for (`--lost-after-max`).
     """
 
-    def __init__(self, machine: StateMachine, clock: Clock, submit: Submit, supervisor: Executor, most_ms: int) -> None:
-        self._machine, self._clock, self._submit, self._supervisor = machine, clock, submit, supervisor
+    def __init__(
+        self, source: AssignmentSource, clock: Clock, submit: Submit, supervisor: Executor, most_ms: int
+    ) -> None:
+        self._source, self._clock, self._submit, self._supervisor = source, clock, submit, supervisor
         self._most_ms = most_ms
         self._attempts: dict[Key, _Extension] = {}
         self._asking: dict[Key, asyncio.Task[None]] = {}
@@ -73,8 +71,8 @@ class AttemptExtensions:
 
     def first_value_ms(self, key: Key) -> int:
         """Return the value for the report of the attempt's start."""
-        run = self._live_run(key)
-        return 0 if run is None else self._wanted_ms(run, 0)
+        terms = self._source.terms(key)
+        return 0 if terms is None else self._wanted_ms(terms, 0)
 
     def pass_on(self) -> None:
         """Give the executor the values that are new in the state. Call this after each change of the state."""
@@ -87,21 +85,21 @@ class AttemptExtensions:
         if not at_once and now_s - self._asked_s < ASK_EVERY_S:
             return
         self._asked_s = now_s
-        for key, (run, wanted_ms) in self.lacking().items():
-            has_started = run.attempts[-1].state is AttemptState.STARTED
+        for key, wanted_ms in self.lacking().items():
+            has_started = self._source.state_of(key) is AttemptState.STARTED
             if has_started and key not in self._asking and len(self._asking) < ASKING_MAX:
                 self._asking[key] = asyncio.get_running_loop().create_task(self._extend(key, wanted_ms))
 
-    def lacking(self) -> dict[Key, tuple[Run, int]]:
-        """Return the running attempts whose committed value is too small, each with its run and the wanted value."""
+    def lacking(self) -> dict[Key, int]:
+        """Return the running attempts whose committed value is too small, each with the wanted value."""
         found = {}
         for key, extension in self._attempts.items():
-            run = self._live_run(key)
-            if run is None or key not in self._supervisor.running or key in self._supervisor.ready:
+            terms = self._source.terms(key)
+            if terms is None or key not in self._supervisor.running or key in self._supervisor.ready:
                 continue
-            wanted_ms, attempt = self._wanted_ms(run, self._age_ms(extension, run)), run.attempts[-1]
-            if wanted_ms > attempt.lost_after_ms and not is_disconnected(self._machine.state, attempt):
-                found[key] = run, wanted_ms
+            wanted_ms = self._wanted_ms(terms, self._age_ms(extension, terms))
+            if wanted_ms > terms.lost_after_ms:
+                found[key] = wanted_ms
         return found
 
     def close(self) -> None:
@@ -109,25 +107,19 @@ class AttemptExtensions:
             task.cancel()
 
     def _pass_on(self, key: Key) -> None:
-        run, extension = self._live_run(key), self._attempts[key]
-        if run is not None and run.attempts[-1].lost_after_ms > extension.passed_ms:
-            extension.passed_ms = run.attempts[-1].lost_after_ms
-            self._supervisor.extend(*key, extension.passed_ms / 1000)
+        committed_ms, extension = self._source.lost_after_ms(key), self._attempts[key]
+        if committed_ms > extension.passed_ms:
+            extension.passed_ms = committed_ms
+            self._supervisor.extend(*key, committed_ms / 1000)
 
-    def _live_run(self, key: Key) -> Run | None:
-        run = self._machine.state.runs.get(key[0])
-        attempt = run.live_attempt if run is not None else None
-        return run if attempt is not None and attempt.token == key[1] else None
+    def _wanted_ms(self, terms: AttemptTerms, age_ms: int) -> int:
+        return min(self._most_ms, terms.wanted.wanted_ms(age_ms, restarts=self.restarts))
 
-    def _wanted_ms(self, run: Run, age_ms: int) -> int:
-        return min(self._most_ms, lost_after_range(self._machine.state, run).wanted_ms(age_ms, restarts=self.restarts))
-
-    def _age_ms(self, extension: _Extension, run: Run) -> int:
+    def _age_ms(self, extension: _Extension, terms: AttemptTerms) -> int:
         if extension.started_s is not None:
             return round((self._clock.monotonic() - extension.started_s) * 1000)
         # An earlier process of this node may have started the attempt. Then only the time of day tells its age.
-        started_ms = run.attempts[-1].started_ms
-        return 0 if started_ms is None else self._clock.wall_ms() - started_ms
+        return 0 if terms.started_ms is None else self._clock.wall_ms() - terms.started_ms
 
     async def _extend(self, key: Key, lost_after_ms: int) -> None:
         try:

@@ -1,0 +1,1 @@
+"""Starts, extends and reports the attempts that are assigned to a member or to a worker."""
