@@ -6,6 +6,8 @@ NAME_LENGTH_MAX = 128
 JOBS_MAX = 200_000
 MEMBERS_MAX = 32
 WORKERS_MAX = 2_048
+#: A run goes to the best of this many workers that have room for it.
+WORKERS_COMPARED = 32
 #: Maximum number of groups in a job's `workers`.
 GROUPS_PER_JOB_MAX = 16
 #: Shortest and longest lease of a worker's session.
@@ -347,9 +349,11 @@ GRANTS_PER_LOCK_MAX = 64
 #: How long the ready shards of a parallel run wait at the barrier for the other shards. After this time, the ready
 #: shards start alone, provided that their number reaches the job's quorum.
 BARRIER_MS_MAX = 30_000
-#: The largest number in `shards`. A command about one shard examines all shards of its run.
-SHARDS_MAX = 64
-#: If `shards` is above MEMBERS_MAX, only this many unsuccessful shards of a run keep the tails of their output.
+#: The largest number in `shards`.
+SHARDS_MAX = WORKERS_MAX
+#: In a run with more than SHARDS_SHOWN_MAX shards, only failures are events, and only the first SHARD_TAILS_KEPT failed
+#: shards keep their output.
+SHARDS_SHOWN_MAX = MEMBERS_MAX
 SHARD_TAILS_KEPT = 32
 #: The largest number in `max_failures`.
 FAILURES_ALLOWED_MAX = 10_000
