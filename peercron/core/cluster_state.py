@@ -24,12 +24,12 @@ from peercron.core.model.locks import Grant, Lock, Waiter
 from peercron.core.model.members import Invitation, Member, Seat
 from peercron.core.model.message_queues import Delivery, Item, Queue, QueueIndex
 from peercron.core.model.placement_history import Incumbent, Place, Wellness
-from peercron.core.model.runs import Run
+from peercron.core.model.runs import Run, ShardCounts
 from peercron.core.model.shared_state import Change, Key, KeyOrder
 from peercron.core.model.slice_mode import Slices
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.tokens import Token
-from peercron.core.model.workers import Worker, WorkerIndex
+from peercron.core.model.workers import Worker, WorkerIndex, queue_of_group
 from peercron.core.stored_format import since
 
 #: Kinds of events that the history file keeps, because they can explain what happened to runs.
@@ -267,6 +267,15 @@ class ClusterState:
     workers: dict[str, Worker] = since(4, default_factory=dict)
     #: Worker id -> name, for the last REMOVED_WORKERS_KEPT removed workers, oldest first. They cannot join again.
     removed_workers: dict[str, str] = since(4, default_factory=dict)
+    #: The runs that wait for room on workers: id of a worker, or `queue_of_group` -> run id -> index at which the wait
+    #: began (absent: no run waits). See `apply.workers.room_queues`.
+    worker_queues: dict[str, dict[str, int]] = since(4, default_factory=dict)
+    #: Run id -> the keys of `worker_queues` under which the run waits (absent: none).
+    awaited_workers: dict[str, tuple[str, ...]] = since(4, default_factory=dict)
+    #: Id of a live run -> the counts of its shards. Only some runs have a row; see `queries.counted_shards`.
+    shard_counts: dict[str, ShardCounts] = since(4, default_factory=dict)
+    #: Token -> id of the shard whose live attempt has it, for the runs in `shard_counts`.
+    shard_tokens: dict[int, str] = since(4, default_factory=dict)
 
     #: Transient: lookup tables for the workers; see `queries.workers.worker_index`. None: not computed yet.
     worker_index: WorkerIndex | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
@@ -277,6 +286,14 @@ class ClusterState:
     )
     #: Transient: groups whose workers changed since the planner last looked. None: there is no planner here.
     changed_groups: dict[str, None] | None = field(
+        default=None, compare=False, repr=False, metadata={"transient": True}
+    )
+    #: Transient: keys of `worker_queues` that the planner must look at. None: there is no planner here.
+    changed_worker_queues: dict[str, None] | None = field(
+        default=None, compare=False, repr=False, metadata={"transient": True}
+    )
+    #: Transient: counted shards that changed since the planner last looked. None: there is no planner here.
+    changed_shards: dict[str, None] | None = field(
         default=None, compare=False, repr=False, metadata={"transient": True}
     )
     #: Transient: queues whose items changed since the planner last looked. None: there is no planner here.
@@ -358,8 +375,27 @@ class ClusterState:
 
     def touch_worker(self, node_id: str) -> None:
         """Mark a worker as changed, after a change of its row or of a live attempt. Ids of members are ignored."""
-        if self.changed_workers is not None and node_id in self.workers:
+        worker = self.workers.get(node_id)
+        if worker is None:
+            return
+        if self.changed_workers is not None:
             self.changed_workers[node_id] = None
+        if self.worker_index is not None:
+            self.worker_index.unchecked[node_id] = None
+        if self.worker_queues:
+            self.touch_worker_queue(node_id)
+            self.touch_worker_queue(queue_of_group(worker.group))
+
+    def touch_worker_queue(self, key: str) -> None:
+        """Mark a queue of `worker_queues`, because some of its runs may be able to start."""
+        if self.changed_worker_queues is not None and key in self.worker_queues:
+            self.changed_worker_queues[key] = None
+
+    def touch_run(self, run: Run) -> None:
+        """Mark the run's job as changed. The planner looks at a counted shard only if that is marked too."""
+        self.touch(run.job_uid)
+        if self.changed_shards is not None and run.parent in self.shard_counts:
+            self.changed_shards[run.id] = None
 
     def touch_group(self, group: str) -> None:
         """Mark a group of workers as changed, so that the planner looks again at the runs that wait for it."""

@@ -394,7 +394,7 @@ def _access(dice: Random, state: ClusterState) -> Command:
     name = dice.choice(("ci", "ops", "ops", "no good"))
     if dice.random() < 0.4:
         return RevokeToken(name, dice.random() < 0.5)
-    scopes = tuple(dice.sample(tuple(Scope), dice.randrange(4)))
+    scopes = tuple(dice.sample(tuple(scope for scope in Scope if scope is not Scope.WORKER), dice.randrange(4)))
     return CreateToken(name, dice.randbytes(dice.choice((32, 32, 32, 31))), scopes, dice.choice((0, 5_000, -1)))
 
 

@@ -13,6 +13,7 @@ from peercron.core.model.members import Member
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.placement.shard_actions import SHARED, shard_before
 from peercron.core.queries.capacity import job_full, occupy, pool_full
+from peercron.core.queries.counted_shards import is_event
 from peercron.core.queries.locks import lock_taken
 from peercron.core.queries.member_names_and_sessions import name_to_store
 from peercron.core.queries.retries import start_delay
@@ -77,6 +78,8 @@ def wait(state: ClusterState, run: Run, reason: str, busy: Collection[str] = ())
     if run.reason != kept:
         state.runs[run.id] = replace(run, reason=kept)
     wait_for_room(state, run.id, busy)
+    if run.parent in state.shard_counts:
+        state.touch_run(run)
     job = state.jobs[run.job_uid]
     if not is_shared(job, run):
         join_pool_queue(state, run)
@@ -109,6 +112,15 @@ def grant(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> 
     state.live_attempts.setdefault(holder, {})[run.id] = token
     state.last_token = token
     state.touch_worker(holder)
-    state.record_event(
-        "run", "assigned", run.job_key, run=run.id, node=member.info.name, attempt=attempt.n, token=token
-    )
+    if run.parent in state.shard_counts:
+        state.shard_tokens[token] = run.id
+        state.touch_run(run)
+    record_step(state, run, "assigned", node=member.info.name, attempt=attempt.n, token=token)
+
+
+def record_step(state: ClusterState, run: Run, what: str, **facts: str | int) -> None:
+    """Record an event of a run or a shard. If the run has many shards, most of their steps only count in statistics."""
+    if is_event(run, what):
+        state.record_event("run", what, run.job_key, run=run.id, **facts)
+    elif state.statistics is not None:
+        state.statistics.count_event(state.now_ms, "run", what, run.job_key, {"run": run.id, **facts})

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from peercron.core.apply.alerts.pings import note_start
+from peercron.core.apply.attempt_grants import record_step
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.locks import free_locks_of_attempt
 from peercron.core.apply.pools import notify_pool_queue
 from peercron.core.apply.queue_item_runs import return_item_of_run
-from peercron.core.apply.runs import advance, end, take_turn, use_room
+from peercron.core.apply.runs import advance, end, settle_shard, take_turn, use_room
 from peercron.core.apply.shards import with_attempts_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -25,8 +26,8 @@ from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState, Run, RunState
 from peercron.core.placement.failure_budget import is_over_budget
 from peercron.core.placement.missing_job_classes import add_missing_class, class_missing_everywhere, target_of
-from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL, substitute
-from peercron.core.placement.shard_actions import at_barrier, does_work_of_slot, members_of
+from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL
+from peercron.core.placement.shard_actions import at_barrier, does_work_of_slot, substitute_for
 from peercron.core.queries import retries
 from peercron.core.queries.capacity import count_as_started, release
 from peercron.core.queries.member_names_and_sessions import find_node
@@ -61,6 +62,7 @@ def attempt_ready(state: ClusterState, command: AttemptReady) -> Verdict:
         return stale_attempt(state, command.run_id, command.token)
     if attempt.state is AttemptState.ASSIGNED:
         count_as_started(state, run)
+        state.touch_worker(attempt.member)
         ready = replace(attempt, state=AttemptState.READY)
         state.runs[run.id] = replace(run, attempts=(*run.attempts[:-1], ready))
         advance(state, run.job_uid)
@@ -91,7 +93,7 @@ def _start(state: ClusterState, run: Run, attempt: Attempt, started_ms: int) -> 
     run = state.runs[run.id] = replace(run, attempts=(*run.attempts[:-1], started))
     state.touch(run.job_uid)
     state.touch_worker(attempt.member)
-    state.record_event("run", "started", run.job_key, run=run.id, attempt=started.n, token=started.token)
+    record_step(state, run, "started", attempt=started.n, token=started.token)
     if state.statistics is not None:
         state.statistics.started(run, started, due_ms(state, run))
     return run, started
@@ -139,6 +141,8 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
         asked = run.cancel_requested and command.outcome is AttemptState.CANCELLED
         finish = return_item_of_run if run.posted and command.outcome in retries.FAILURES else end
         finish(state, run, OUTCOMES[command.outcome], run.reason if asked else reason)
+    if attempt.member in state.workers:  # otherwise the job's next run would get the room before those that wait for it
+        use_room(state, attempt.member)
     advance(state, run.job_uid)
     use_room(state, attempt.member)
     return Done(state.index, command.token)
@@ -222,11 +226,12 @@ def _end_attempt(state: ClusterState, run: Run, ended: Attempt) -> Run:
     """End the live attempt and release what it holds. The caller must end the returned run or queue it again."""
     held = state.live_attempts[ended.member]
     del held[run.id]
-    state.touch_worker(ended.member)
     if not held:
         del state.live_attempts[ended.member]
     free_locks_of_attempt(state, run.id, ended.token, lost=ended.state is AttemptState.LOST)
     release(state, run, ended.member)
+    state.shard_tokens.pop(ended.token, None)
+    state.touch_worker(ended.member)
     if state.statistics is not None:
         state.statistics.ended(ended)
     if run.definition is not None and run.definition.pool:
@@ -261,12 +266,12 @@ def _retry(state: ClusterState, run: Run, *, released: bool) -> None:
     elif len(run.attempts) >= ATTEMPTS_MAX:
         end(state, run, RunState.LOST, coded("last_attempt", lost.reason, ATTEMPTS_MAX))
     elif run.is_pinned_shard:
-        _queue_lost_shard(state, run, definition)
+        _queue_lost_shard(state, run)
     else:
         _queue_again(state, run, retries.pause_after_loss_ms(run, state.level) if state.level >= PAUSES_LEVEL else 0)
 
 
-def _queue_lost_shard(state: ClusterState, shard: Run, definition: Definition) -> None:
+def _queue_lost_shard(state: ClusterState, shard: Run) -> None:
     """Queue a lost shard of a parallel run for another attempt.
 
     If `substitute` names another node, the shard moves there. Otherwise the shard stays on its node. If that node is
@@ -275,7 +280,7 @@ def _queue_lost_shard(state: ClusterState, shard: Run, definition: Definition) -
     """
     pause_ms = retries.pause_after_loss_ms(shard, state.level)
     member = find_node(state, shard.member)
-    if other := substitute(state, definition, shard, members_of(state, state.runs[shard.parent])):
+    if other := substitute_for(state, shard):
         shard = replace(shard, member=other)
     elif member is not None and not member.open:
         pause_ms = max(0, retries.node_awaited_until_ms(shard, state.now_ms) - state.now_ms)
@@ -307,7 +312,7 @@ def _move_refused_shard(state: ClusterState, shard: Run, definition: Definition)
     """Move a refused shard to another node. If the shard cannot move, end it as lost."""
     other = ""
     if definition.mode is Mode.PARALLEL and len(shard.attempts) < ATTEMPTS_MAX:
-        other = substitute(state, definition, shard, members_of(state, state.runs[shard.parent]))
+        other = substitute_for(state, shard)
     if other:
         _queue_again(state, replace(shard, member=other), 0)
     else:
@@ -332,5 +337,7 @@ def _queue_again(state: ClusterState, run: Run, pause_ms: int) -> None:
     if state.statistics is not None:
         state.statistics.retried(last)
     # A lost or refused shard is started by `advance` once it is due. All callers call `advance` after this function.
-    if not run.parent or (last.state in retries.FAILURES and not is_over_budget(state.runs[run.parent])):
+    if run.parent in state.shard_counts:
+        settle_shard(state, queued)
+    elif not run.parent or (last.state in retries.FAILURES and not is_over_budget(state, state.runs[run.parent])):
         take_turn(state, state.jobs[run.job_uid], queued)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from peercron.core.apply.attempt_grants import record_step
 from peercron.core.apply.attempts import live_attempt, lose_attempt, lost_after_in_range, stale_attempt
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.raft_configuration import forget_if_removed
@@ -121,4 +122,4 @@ def _store(state: ClusterState, run: Run, attempt: Attempt) -> None:
 
 def _record(state: ClusterState, what: str, run: Run, attempt: Attempt, **facts: int) -> None:
     node = name_of(state, attempt.member)
-    state.record_event("run", what, run.job_key, run=run.id, node=node, attempt=attempt.n, token=attempt.token, **facts)
+    record_step(state, run, what, node=node, attempt=attempt.n, token=attempt.token, **facts)

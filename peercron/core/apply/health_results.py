@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.placement_history import note_unfit
@@ -14,7 +14,7 @@ from peercron.core.limits import HEALTH_DETAIL_LENGTH_MAX, HEALTH_REPORTS_MAX
 from peercron.core.model.health_checks import TRIGGER_CHECK
 from peercron.core.model.health_results import HealthReport, Opinion
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.queries.health_checks import health_problem
+from peercron.core.queries.health_checks import health_problem, is_probed_by_members
 from peercron.core.queries.member_names_and_sessions import find_node, has_open_session, node_of
 from peercron.core.reasons import free_text
 
@@ -41,7 +41,11 @@ def drop_results_of_session(state: ClusterState, member_id: str) -> None:
 
     When the member returns, it must pass its checks again.
     """
-    _drop(state, lambda _check, subject, observer, well: observer == member_id or (subject == member_id and well))
+    _drop(
+        state,
+        member_id,
+        lambda _check, subject, observer, well: observer == member_id or (subject == member_id and well),
+    )
 
 
 def drop_passing_results_of_member(state: ClusterState, member_id: str) -> None:
@@ -52,13 +56,14 @@ def drop_passing_results_of_member(state: ClusterState, member_id: str) -> None:
     """
     _drop(
         state,
+        member_id,
         lambda check, subject, observer, well: subject == observer == member_id and (well or check == TRIGGER_CHECK),
     )
 
 
 def drop_results_about(state: ClusterState, member_id: str) -> None:
     """Drop the results about a member that has left the cluster."""
-    _drop(state, lambda _check, subject, _observer, _well: subject == member_id)
+    _drop(state, member_id, lambda _check, subject, _observer, _well: subject == member_id)
     for uid, edges in tuple(state.edges.items()):
         if edges.pop(member_id, None) is not None and not edges:
             del state.edges[uid]
@@ -67,6 +72,8 @@ def drop_results_about(state: ClusterState, member_id: str) -> None:
 def drop_results_of_changed_checks(state: ClusterState, job: Job, before: Definition) -> None:
     """Drop the results of checks that the job's new definition changes or removes."""
     kept = {check.name for check in job.definition.watched if check in before.watched}
+    if bool(job.definition.workers) != bool(before.workers):  # other nodes run the checks now
+        kept = set()
     if TRIGGER_CHECK not in kept:
         state.edges.pop(job.uid, None)
     _drop_in_job(state, job.uid, lambda check, _subject, _observer, _well: check not in kept)
@@ -82,7 +89,7 @@ def _store_result(state: ClusterState, observer: str, report: HealthReport) -> b
     job = state.jobs.get(report.job_uid)
     if job is None or find_node(state, report.subject) is None:
         return False
-    if (observer in state.workers or report.subject in state.workers) and not _is_asked(state, job, observer, report):
+    if not _is_asked(state, job, observer, report):
         return False
     if not any(check.name == report.check for check in job.definition.watched):
         return False
@@ -102,25 +109,42 @@ def _store_result(state: ClusterState, observer: str, report: HealthReport) -> b
     if was_fit and health_problem(state, job.definition, member):
         note_unfit(state, member)
     state.touch(report.job_uid)
+    state.touch_worker(report.subject)
     if report.check == TRIGGER_CHECK and report.subject == observer:
         note_probe(state, job, observer)
     return True
 
 
 def _is_asked(state: ClusterState, job: Job, observer: str, report: HealthReport) -> bool:
-    """Return whether a result by or about a worker is expected. A worker checks only itself, for its group's jobs."""
-    worker = state.workers.get(observer)
-    return worker is not None and report.subject == observer and worker.group in job.definition.workers
+    """Return whether the result is expected. For a job with `workers`, each node reports only about itself.
+
+    The members probe endpoints and URLs of its trigger. The workers of its groups run all other checks.
+    """
+    worker, definition = state.workers.get(observer), job.definition
+    if not definition.workers:
+        return worker is None and report.subject not in state.workers
+    if report.subject != observer:
+        return False
+    if report.check == TRIGGER_CHECK and is_probed_by_members(definition):
+        return worker is None
+    return worker is not None and worker.group in definition.workers
 
 
-def _drop(state: ClusterState, gone: Gone) -> None:
+def _drop(state: ClusterState, node_id: str, gone: Gone) -> None:
+    """Drop results by or about this node. Those of a job with `workers` are looked up, because it may have thousands."""
     for job_uid in tuple(state.health):
-        _drop_in_job(state, job_uid, gone)
+        definition = state.jobs[job_uid].definition
+        if definition.workers:
+            _drop_in_job(state, job_uid, gone, [(check.name, node_id, node_id) for check in definition.watched])
+        elif node_id not in state.workers:
+            _drop_in_job(state, job_uid, gone)
 
 
-def _drop_in_job(state: ClusterState, job_uid: str, gone: Gone) -> None:
+def _drop_in_job(
+    state: ClusterState, job_uid: str, gone: Gone, keys: Iterable[tuple[str, str, str]] | None = None
+) -> None:
     results = state.health.get(job_uid, {})
-    dropped = [key for key, opinion in results.items() if gone(*key, opinion.well)]
+    dropped = [key for key in (results if keys is None else keys) if key in results and gone(*key, results[key].well)]
     for key in dropped:
         del results[key]
     if dropped:

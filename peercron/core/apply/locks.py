@@ -307,7 +307,7 @@ def _serve_queue(state: ClusterState, key: str) -> None:
         has_room = can_grant(state, key, state.locks[key], waiter.claim)
         if has_room and waiter.is_run:
             # A run also needs a node, so the planner must place it.
-            state.touch(state.runs[waiter.claim.run_id].job_uid)
+            state.touch_run(state.runs[waiter.claim.run_id])
         elif has_room and _has_token(state, key):
             _remove_from_queue(state, key, id_, waiter)
             _grant(state, key, waiter.claim, served=waiter.served, waiter=id_)

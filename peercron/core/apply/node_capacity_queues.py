@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from peercron.core.apply.workers.room_queues import wait_for_workers
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Run
@@ -25,8 +26,12 @@ def stop_waiting(state: ClusterState, run_id: str) -> None:
 def wait_for_room(state: ClusterState, run_id: str, members: Collection[str]) -> None:
     """Put the run into the queues of these members, and remove it from the queues of all other members.
 
-    If the run is already in one of these queues, it keeps its position there.
+    If the run is already in one of these queues, it keeps its position there. `members` may also be keys of
+    `worker_queues`.
     """
+    if members or state.awaited_workers:
+        wait_for_workers(state, run_id, tuple([key for key in members if key not in state.members]))
+        members = [key for key in members if key in state.members]
     for member_id in tuple(state.room_queues) if state.room_queues else ():
         if member_id not in members and state.room_queues[member_id].pop(run_id, None) is not None:
             _drop_if_empty(state, member_id)

@@ -73,4 +73,4 @@ def notify_pool_queue(state: ClusterState, name: str) -> None:
     """Tell the planner which runs in the pool's queue have room now."""
     room = state.pools.get(name, 0) - pool_use(state, name)
     for run_id in islice(state.pool_lines.get(name, {}), max(0, room)):
-        state.touch(state.runs[run_id].job_uid)
+        state.touch_run(state.runs[run_id])

@@ -20,11 +20,12 @@ could start then wait in `unplaced`, and the planner proposes a PlaceRun for eac
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from itertools import islice
 
 from peercron.core import placement
 from peercron.core.apply import ledger, placement_history, shards
-from peercron.core.apply.attempt_grants import NEXT_GRANT, SHARED_LEVEL, grant, held_up, is_shared, wait
+from peercron.core.apply.attempt_grants import NEXT_GRANT, SHARED_LEVEL, grant, held_up, is_shared, record_step, wait
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import add_run, begin_flow, has_begun, waits_for_flow
 from peercron.core.apply.flows.results import reason_of_success
@@ -33,6 +34,7 @@ from peercron.core.apply.modes.queue import put_item_for_run
 from peercron.core.apply.node_capacity_queues import stop_waiting, wait_for_room
 from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_deliveries import settle_item_of_run
+from peercron.core.apply.workers.room_queues import first_waiting, wait_for_workers
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.runs import CancelRun
@@ -47,7 +49,17 @@ from peercron.core.placement import Choice
 from peercron.core.placement.failure_budget import is_over_budget
 from peercron.core.placement.missing_job_classes import untried_members
 from peercron.core.placement.modes.parallel import shard_reason
-from peercron.core.placement.shard_actions import GIVEN_UP, due_actions, in_window, live_shards
+from peercron.core.placement.shard_actions import (
+    GIVEN_UP,
+    NO_ACTIONS,
+    ShardActions,
+    actions_for_all,
+    actions_for_shard,
+    due_actions,
+    in_window,
+    live_shards,
+    shard_id,
+)
 from peercron.core.queries.capacity import has_room_for, node_full, room_on
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.misfire_and_overlap import Admission, admission
@@ -293,7 +305,10 @@ def take_turn(state: ClusterState, job: Job, run: Run) -> None:
 
 def place(state: ClusterState, run: Run) -> None:
     """Start a run that waits for a node, or update the reason why it waits."""
-    if run.parent:
+    if run.parent in state.shard_counts:
+        settle_shard(state, run)
+        advance(state, run.job_uid)
+    elif run.parent:
         state.unplaced.pop(run.id, None)  # otherwise `advance` would not try to start the shard
         advance(state, run.job_uid)
         if run.id not in state.unplaced:
@@ -308,7 +323,11 @@ def use_room(state: ClusterState, member_id: str) -> None:
 
     Call this after the current command has made room on the member.
     """
-    for run_id in tuple(islice(state.room_queues.get(member_id, ()), ROOM_TRIES_MAX)):
+    worker = state.workers.get(member_id)
+    first = (
+        first_waiting(state, worker) if worker else list(islice(state.room_queues.get(member_id, ()), ROOM_TRIES_MAX))
+    )
+    for run_id in first:
         if state.last_token == state.index or not room_on(state, member_id):
             return
         if run_id in state.unplaced:  # placing an earlier run in this loop may have ended this run
@@ -331,22 +350,24 @@ def _start_shards(state: ClusterState, job: Job, run: Run) -> None:
         if state.level >= SHARED_LEVEL:
             leave_lock_queue(state, run)
         begun = state.runs[run.id]
-        if definition.mode is Mode.PARALLEL and (run.earlier or is_over_budget(begun)):
+        if definition.mode is Mode.PARALLEL and (run.earlier or is_over_budget(state, begun)):
             # `settle` might end the run at once, and the callers expect a live run. The planner goes on from here.
-            for shard in in_window(definition, live_shards(state, begun)):
+            for shard in _next_in_window(state, begun):
                 wait(state, shard, NEXT_GRANT)
             state.touch(job.uid)
         else:
             settle(state, begun)
     else:
-        wait(state, run, placement.NO_NODE)
+        wait(state, run, placement.no_node(definition))
 
 
 def _take_turn_of_shard(state: ClusterState, job: Job, shard: Run) -> None:
     """Start a shard on its node, or let it wait."""
     member, definition = find_node(state, shard.member), shard.definition
     assert definition is not None, "a shard has a definition from its creation on"
-    waits_for = held_up(state, job, shard) or node_full(state, definition, shard.member)
+    waits_for = held_up(state, job, shard)
+    if shard.member not in state.workers:  # a shard on a worker waits for `per_node` in the worker's queue
+        waits_for = waits_for or node_full(state, definition, shard.member)
     if waits_for or member is None:
         wait(state, shard, waits_for or placement.NO_NODE)
         return
@@ -374,19 +395,11 @@ def shard_waits_for(state: ClusterState, shard: Run) -> str:
 
 def settle(state: ClusterState, run: Run) -> None:
     """Carry out the `due_actions` of a run, such as starting or ending its shards, until none is left."""
+    if run.id in state.shard_counts:
+        _settle_counted(state, run.id)
+        return
     due = due_actions(state, run)
-    for shard, outcome, reason in due.end:
-        end(state, shard, outcome, reason)
-    for shard, member_id in due.move:
-        state.runs[shard.id] = replace(shard, member=member_id)
-        wait_for_room(state, shard.id, ())
-        state.touch(run.job_uid)
-    for shard, until_ms in due.wait:
-        state.runs[shard.id] = replace(shard, not_before_ms=until_ms)
-        state.unplaced.setdefault(shard.id, state.index)
-        state.touch(run.job_uid)
-    for shard, reason in due.cancel:
-        cancel(state, shard, reason)
+    _change_shards(state, due)
     if due.open_barrier:
         state.runs[run.id] = replace(state.runs[run.id], opened_ms=state.now_ms)
     if due.give_up_barrier:
@@ -403,6 +416,68 @@ def settle(state: ClusterState, run: Run) -> None:
     for shard in due.start:
         if shard.id not in state.unplaced:
             take_turn(state, state.jobs[run.job_uid], shard)
+
+
+def _change_shards(state: ClusterState, due: ShardActions) -> None:
+    """End, move, delay and cancel the shards for which this is due."""
+    for shard, outcome, reason in due.end:
+        end(state, shard, outcome, reason)
+    for shard, member_id in due.move:
+        state.runs[shard.id] = replace(shard, member=member_id)
+        wait_for_room(state, shard.id, ())
+        state.touch_run(shard)
+    for shard, until_ms in due.wait:
+        state.runs[shard.id] = replace(shard, not_before_ms=until_ms)
+        state.unplaced.setdefault(shard.id, state.index)
+        wait_for_workers(state, shard.id, ())
+        state.touch_run(shard)
+    for shard, reason in due.cancel:
+        cancel(state, shard, reason)
+
+
+def _settle_counted(state: ClusterState, run_id: str) -> None:
+    """Do what `settle` does, for a run that counts its shards. Only the shards whose turn comes now are examined."""
+    for shard in _next_in_window(state, state.runs[run_id]) if not _is_stopping(state, run_id) else ():
+        if state.last_token == state.index:  # the quick way for thousands of shards: PlaceRun does the rest
+            state.runs[shard.id] = replace(shard, reason=stored(state.level, NEXT_GRANT))
+            state.unplaced[shard.id] = state.index
+            state.touch_run(shard)
+        else:
+            settle_shard(state, shard)
+    run = state.runs[run_id]
+    due = actions_for_all(state, run)
+    if due.outcome is not None:
+        end(state, run, *due.outcome)
+    elif due is not NO_ACTIONS:
+        state.shard_counts[run_id] = replace(state.shard_counts[run_id], stopped=True, cancelled=run.cancel_requested)
+        _change_shards(state, due)
+        _settle_counted(state, run_id)
+
+
+def _is_stopping(state: ClusterState, run_id: str) -> bool:
+    return state.runs[run_id].cancel_requested or is_over_budget(state, state.runs[run_id])
+
+
+def _next_in_window(state: ClusterState, run: Run) -> Iterator[Run]:
+    """Yield the shards whose turn comes now. If the caller ends one of a run that counts them, the next one follows."""
+    assert run.definition is not None, "a run with shards has a definition"
+    if run.id not in state.shard_counts:
+        yield from in_window(run.definition, live_shards(state, run))
+        return
+    window = run.definition.concurrency.per_job or run.shards
+    while (counts := state.shard_counts[run.id]).next < run.shards and counts.active < window:
+        shard = state.runs.get(shard_id(run.id, counts.next))
+        state.shard_counts[run.id] = replace(counts, next=counts.next + 1, active=counts.active + (shard is not None))
+        if shard is not None:
+            yield shard
+
+
+def settle_shard(state: ClusterState, shard: Run) -> None:
+    """Start, move or end a queued shard of a run that counts its shards, or let it wait. Then call `advance`."""
+    due = actions_for_shard(state, shard)
+    _change_shards(state, due)
+    if due.start or due.move:
+        take_turn(state, state.jobs[shard.job_uid], state.runs[shard.id])
 
 
 def advance(state: ClusterState, job_uid: str) -> None:
@@ -468,11 +543,12 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str) -> None:
     stop_waiting(state, run.id)
     leave_pool_queue(state, run)
     leave_lock_queue(state, run)
-    state.touch(run.job_uid)
-    state.record_event("run", outcome.value, run.job_key, run=run.id, reason=reason, flow=_flow_of(run))
+    state.touch_run(run)
+    record_step(state, run, outcome.value, reason=reason, flow=_flow_of(run))
     if run.parent:
         shards.store_outcome(state, ended)
         return
+    state.shard_counts.pop(run.id, None)
     others = tuple(run_id for run_id in state.live_runs[run.job_uid] if run_id != run.id)
     if others:
         state.live_runs[run.job_uid] = others
@@ -490,7 +566,7 @@ def cancel(state: ClusterState, run: Run, reason: str) -> None:
         end(state, run, RunState.CANCELLED, reason)
     elif not run.cancel_requested:
         asked = state.runs[run.id] = replace(run, cancel_requested=True, reason=stored(state.level, reason))
-        state.record_event("run", "cancelling", run.job_key, run=run.id, reason=reason)
+        record_step(state, run, "cancelling", reason=reason)
         state.touch(run.job_uid)
         if run.live_attempt is None:
             state.contests.pop(run.id, None)

@@ -5,24 +5,27 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Sequence
-from dataclasses import replace
+from typing import Any
 
-from peercron.core import struct_rows
 from peercron.core.apply.node_capacity_queues import stop_waiting
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, refuse
-from peercron.core.limits import BARRIER_MS_MAX, MEMBERS_MAX, SHARD_TAILS_KEPT
+from peercron.core.limits import BARRIER_MS_MAX, SHARD_TAILS_KEPT, SHARDS_SHOWN_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.policies import Mode
-from peercron.core.model.runs import Run, RunState, Shard
+from peercron.core.model.runs import Run, RunState, Shard, ShardCounts
 from peercron.core.placement.eligibility import exclusion
 from peercron.core.placement.modes.parallel import absent_nodes, shard_members
 from peercron.core.placement.shard_actions import member_of_shard, shard_id
 from peercron.core.queries.capacity import ROOM_LEVEL
+from peercron.core.queries.counted_shards import counts_shards, has_failed_on_node
 from peercron.core.queries.runs import find_run
+from peercron.core.queries.workers import worker_named
 from peercron.core.reasons import coded, stored
+from peercron.core.struct_rows import replace
 
 
 def create_shards(state: ClusterState, job: Job, run: Run, candidates: Sequence[Member]) -> bool:
@@ -53,28 +56,44 @@ def create_shards(state: ClusterState, job: Job, run: Run, candidates: Sequence[
         # full nodes. See `shard_before`.
         members.sort(key=lambda member: member.info.id)
     parent = _begin(state, run, job, members, shards=len(members))
+    offline = []
     for n, member in enumerate(members):
-        if why := exclusion(state, definition, member):
-            _add_ended(state, run.id, n, member.info.id, RunState.LOST, coded("node_says", member.info.name, why))
+        if (not member.open or member.stopping) and (why := exclusion(state, definition, member)):
+            reason = stored(state.level, coded("node_says", member.info.name, why))
+            offline.append(Shard(n, member.info.id, RunState.LOST, (), state.now_ms, reason))
         else:
             add_shard(state, parent, n, member.info.id)
+    _add_ended(state, run.id, offline)
     return True
 
 
 def _repeat_failed_shards(state: ClusterState, job: Job, run: Run) -> None:
     """Give the run the shards of the run that it repeats, with their numbers. Earlier successes count again."""
     parent = state.runs[run.id] = replace(_begin(state, run, job, (), shards=len(run.earlier)), absent=(), earlier=())
+    reason, done = stored(state.level, coded("shard_succeeded_before")), []
     for n, (member_id, succeeded) in enumerate(run.earlier):
         if succeeded:
-            _add_ended(state, run.id, n, member_id, RunState.SUCCEEDED, coded("shard_succeeded_before"))
+            done.append(Shard(n, member_id, RunState.SUCCEEDED, (), state.now_ms, reason))
         else:
-            add_shard(state, parent, n, "" if parent.definition and parent.definition.shards else member_id)
+            is_numbered = parent.definition is not None and parent.definition.shards
+            add_shard(state, parent, n, "" if is_numbered else _successor(state, member_id))
+    _add_ended(state, run.id, done)
 
 
-def _add_ended(state: ClusterState, run_id: str, n: int, member_id: str, outcome: RunState, reason: str) -> None:
-    """Add a shard whose outcome is known when its run begins."""
-    parent, row = state.runs[run_id], Shard(n, member_id, outcome, (), state.now_ms, stored(state.level, reason))
-    state.runs[run_id] = replace(parent, ended=(*parent.ended, row))
+def _successor(state: ClusterState, member_id: str) -> str:
+    """Return the id of the worker that has taken the name of this removed worker, or else `member_id`."""
+    worker = worker_named(state, state.removed_workers.get(member_id, ""))
+    return member_id if worker is None else worker.info.id
+
+
+def _add_ended(state: ClusterState, run_id: str, rows: Sequence[Shard]) -> None:
+    """Add ended shards to their run, and count those that have failed."""
+    parent = state.runs[run_id]
+    state.runs[run_id] = replace(parent, ended=parent.ended + tuple(rows))
+    if (counts := state.shard_counts.get(run_id)) is not None:
+        failed = sum(row.state not in {RunState.SUCCEEDED, RunState.SKIPPED} for row in rows)
+        active = counts.active - sum(row.n < counts.next for row in rows)
+        state.shard_counts[run_id] = replace(counts, failed=counts.failed + failed, active=active)
 
 
 def shards_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[tuple[str, bool], ...] | Refused:
@@ -102,6 +121,8 @@ def _begin(state: ClusterState, run: Run, job: Job, present: Sequence[Member], *
         absent=absent_nodes(state, definition, present),
     )
     state.runs[run.id] = begun
+    if counts_shards(definition):
+        state.shard_counts[run.id] = ShardCounts()
     stop_waiting(state, run.id)
     return begun
 
@@ -125,22 +146,44 @@ def store_outcome(state: ClusterState, ended: Run) -> None:
     """Store the outcome of an ended shard in its parent run."""
     parent = state.runs[ended.parent]
     assert ended.finished_ms is not None, "an ended run has an end time"
-    attempts = ended.attempts
-    if not _keeps_tails(parent, ended):
-        attempts = tuple([struct_rows.replace(attempt, output_tail="") for attempt in attempts])
-    row = Shard(ended.shard, member_of_shard(ended), ended.state, attempts, ended.finished_ms, ended.reason)
-    state.runs[parent.id] = replace(parent, ended=(*parent.ended, row))
+    row = Shard(ended.shard, member_of_shard(ended), ended.state, ended.attempts, ended.finished_ms, ended.reason)
+    if parent.id in state.shard_counts and parent.shards > SHARDS_SHOWN_MAX:
+        row = _with_one_result(state, parent, _with_first_tails(state, parent, row))
+    _add_ended(state, parent.id, (row,))
 
 
-def _keeps_tails(parent: Run, ended: Run) -> bool:
-    """Return whether the state keeps the end of the shard's output. A run of many shards would otherwise be large."""
-    if ended.member or parent.shards <= MEMBERS_MAX:
-        return True
-    unsuccessful = sum(shard.state is not RunState.SUCCEEDED for shard in parent.ended)
-    return ended.state is not RunState.SUCCEEDED and unsuccessful < SHARD_TAILS_KEPT
+def _with_first_tails(state: ClusterState, parent: Run, row: Shard) -> Shard:
+    """Return the shard without the tails of its output, unless it is one of the first that have failed."""
+    counts = state.shard_counts[parent.id]
+    if counts.tails < SHARD_TAILS_KEPT and has_failed_on_node(row.state, row.attempts):
+        state.shard_counts[parent.id] = replace(counts, tails=counts.tails + 1)
+        return row
+    return _without(row, "output_tail")
+
+
+def _with_one_result(state: ClusterState, parent: Run, row: Shard) -> Shard:
+    """Keep only the result that later steps of a flow get: that of the successful attempt with the largest token."""
+    counts, ended = state.shard_counts[parent.id], parent.ended
+    at = counts.result_at
+    if row.state is not RunState.SUCCEEDED or not row.attempts[-1].result:
+        return _without(row, "result")
+    if at >= 0 and ended[at].attempts[-1].token > row.attempts[-1].token:
+        return _without(row, "result")
+    if at >= 0:
+        state.runs[parent.id] = replace(parent, ended=(*ended[:at], _without(ended[at], "result"), *ended[at + 1 :]))
+    state.shard_counts[parent.id] = replace(counts, result_at=len(ended))
+    return row
+
+
+def _without(row: Shard, field: str) -> Shard:
+    """Return the shard with this text of its attempts emptied."""
+    if not any(getattr(attempt, field) for attempt in row.attempts):
+        return row
+    emptied: dict[str, Any] = {field: ""}
+    return dataclasses.replace(row, attempts=tuple([replace(attempt, **emptied) for attempt in row.attempts]))
 
 
 def with_attempts_of(run: Run, shard: Run) -> Run:
     """Return the parent run `run`, updated with the attempts of its ended shard `shard`."""
-    kept = [replace(row, attempts=shard.attempts) if row.n == shard.shard else row for row in run.ended]
+    kept = [dataclasses.replace(row, attempts=shard.attempts) if row.n == shard.shard else row for row in run.ended]
     return replace(run, ended=tuple(kept))

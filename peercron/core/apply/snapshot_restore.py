@@ -185,7 +185,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     end_replaced_problems(state, restored)
     for name in (*taken(), *KEPT):
         setattr(state, name, getattr(restored, name))
-    state.occupied = None
+    state.occupied = state.worker_index = None
     for worker_id in state.workers:
         state.touch_worker(worker_id)
     state.job_order = None
@@ -213,6 +213,7 @@ def _release_old_cluster(restored: ClusterState) -> None:
     locks must ask again. Clients that held locks keep them until their leases end.
     """
     restored.turns, restored.incumbents, restored.contests, restored.room_queues = {}, {}, {}, {}
+    restored.worker_queues, restored.awaited_workers, restored.worker_index = {}, {}, None
     drop_waiters_of_member(restored, None)
     lost: Iterable[str] = (run_id for held in tuple(restored.live_attempts.values()) for run_id in tuple(held))
     if restored.level >= LOST_ONCE_LEVEL:

@@ -91,6 +91,27 @@ class Shard:
 
 @as_struct
 @dataclass(frozen=True, slots=True)
+class ShardCounts:
+    """The progress of a live run that may have too many shards to examine them all; see `queries.counted_shards`."""
+
+    #: The shards with smaller numbers have had their turn.
+    next: int = 0
+    #: How many of them are live. They fill the window of `concurrency.per_job`.
+    active: int = 0
+    #: Ended shards that count against `max_failures`.
+    failed: int = 0
+    #: Ended shards that have kept the tails of their output.
+    tails: int = 0
+    #: Position in `Run.ended` of the one shard that has kept its result. -1: none has.
+    result_at: int = -1
+    #: True: the waiting shards were ended, because too many have failed.
+    stopped: bool = False
+    #: True: all shards were cancelled.
+    cancelled: bool = False
+
+
+@as_struct
+@dataclass(frozen=True, slots=True)
 class Run:
     """The work for one slot, request or event. A shard is a run too."""
 

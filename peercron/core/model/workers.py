@@ -40,3 +40,17 @@ class WorkerIndex:
     groups: dict[str, list[str]] = field(default_factory=dict)
     #: Group -> sorted ids of its workers that get new work (absent: none); see `queries.workers.gets_work`.
     available: dict[str, list[str]] = field(default_factory=dict)
+    #: Group -> sorted ids of its available workers that have room (absent: none). Read it with
+    #: `queries.workers.with_room`, which first checks the workers in `unchecked`.
+    with_room: dict[str, list[str]] = field(default_factory=dict)
+    unchecked: dict[str, None] = field(default_factory=dict)
+
+
+def queue_of_group(group: str) -> str:
+    """Return the key of the queue in which runs wait for any worker of the group. No worker has such an id."""
+    return f"@{group}"
+
+
+def group_of_queue(key: str) -> str:
+    """Return the group that has this queue, or "" if the key is the id of a node."""
+    return key[1:] if key.startswith("@") else ""

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.jobs import Job
+from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import Member
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import Run
+from peercron.core.model.workers import queue_of_group
 from peercron.core.placement.eligibility import (
     WAITING_SHARDS_LEVEL,
     definition_for_placement,
@@ -24,8 +25,9 @@ from peercron.core.placement.modes.slice_mode import slice_owner
 from peercron.core.placement.modes.standby import first_healthy
 from peercron.core.placement.modes.turns import first_in_rotation
 from peercron.core.placement.result import Choice, joined_names
-from peercron.core.placement.shard_actions import SHARED
+from peercron.core.placement.shard_actions import SHARED, shard_problem
 from peercron.core.placement.suspect_members import trusted_for
+from peercron.core.placement.workers import some_workers, takes_any_worker
 from peercron.core.queries.capacity import has_room_for, node_full
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.reasons import coded
@@ -44,6 +46,7 @@ __all__ = [
     "ineligibility",
     "may_run",
     "members_to_wait_for",
+    "no_node",
     "placeable",
 ]
 
@@ -66,9 +69,11 @@ def choose(state: ClusterState, job: Job, run: Run) -> Choice:
         return Choice(None, coded("no_node_with_class", target_of(run.definition or job.definition)))
     if not candidates:
         most = job.definition.concurrency.per_node
-        return Choice(None, coded("no_node_with_room", most) if most else NO_NODE)
+        return Choice(None, coded("no_node_with_room", most) if most else no_node(job.definition))
     trusted = trusted_for(run, candidates)
     free = _without_full(state, job, run, trusted)
+    if not free and takes_any_worker(job.definition) and not find_node(state, run.member):
+        return Choice(None, ALL_BUSY, tuple([queue_of_group(group) for group in job.definition.workers]))
     if not free:
         return Choice(None, ALL_BUSY, tuple([member.info.id for member in trusted]))
     choice = _choose_by_mode(state, job, run, free)
@@ -80,6 +85,11 @@ def choose(state: ClusterState, job: Job, run: Run) -> Choice:
     return choice
 
 
+def no_node(definition: Definition) -> str:
+    """Return the reason of a run that waits because no node is eligible."""
+    return coded("no_worker_online", ", ".join(definition.workers)) if definition.workers else NO_NODE
+
+
 def _job_for_placement(job: Job, run: Run) -> Job:
     """Return the job with the definition that decides where the run goes."""
     return replace(job, definition=definition_for_placement(job, run)) if run.parent else job
@@ -88,9 +98,12 @@ def _job_for_placement(job: Job, run: Run) -> Job:
 def members_to_wait_for(state: ClusterState, job: Job, run: Run) -> tuple[str, ...]:
     """Return the ids of the members that have no room for the run now. The run can start when one of them has room.
 
-    The result is empty if the run is not waiting for a full member.
+    The result is empty if the run is not waiting for a full member. For workers, it has keys of `worker_queues`.
     """
     definition = run.definition or job.definition
+    if run.is_pinned_shard and run.member in state.workers:
+        waits = node_full(state, definition, run.member) or not has_room_for(state, run.id, run.member)
+        return (run.member,) if waits and not shard_problem(state, definition, run) else ()
     if run.is_pinned_shard:
         full = find_node(state, run.member) is not None and not has_room_for(state, run.id, run.member)
         return (run.member,) if full and not node_full(state, definition, run.member) else ()
@@ -120,6 +133,11 @@ def _online(state: ClusterState, job: Job, run: Run) -> list[Member]:
     A run that is pinned to a member (`run.member`), for example by a file trigger, can go only to that member. If that
     member was removed from the cluster, any eligible member can take the run.
     """
+    if (worker := state.workers.get(run.member)) is not None and job.definition.workers:
+        is_ending = state.stage is not None and state.stage.ending
+        return [] if is_ending or ineligibility(state, job.definition, worker) else [worker]
+    if takes_any_worker(job.definition) and run.member not in state.members:
+        return some_workers(state, job.definition, run)
     online = eligible(state, job.definition)
     return [member for member in online if member.info.id == run.member] if find_node(state, run.member) else online
 

@@ -13,7 +13,7 @@ from peercron.core.model.policies import Concurrency, Losers, Mode
 from peercron.core.model.runs import Run
 from peercron.core.model.workers import Worker
 from peercron.core.queries.capacity import node_full
-from peercron.core.queries.health_checks import health_problem
+from peercron.core.queries.health_checks import health_problem, is_probed_by_members
 from peercron.core.queries.workers import nodes_for
 from peercron.core.reasons import coded
 
@@ -66,6 +66,13 @@ def ineligibility(state: ClusterState, definition: Definition, member: Member) -
 def may_run(state: ClusterState, member: Member, definition: Definition) -> bool:
     """Return whether the member may run the job, ignoring health checks and concurrency limits."""
     return not exclusion(state, definition, member)
+
+
+def may_probe(state: ClusterState, member: Member, definition: Definition) -> bool:
+    """Return whether the member probes the endpoint or the URL of the job's trigger."""
+    if is_probed_by_members(definition):
+        definition = replace(definition, workers=(), nodes=(), where="")
+    return may_run(state, member, definition)
 
 
 def exclusion(state: ClusterState, definition: Definition, member: Member) -> str:

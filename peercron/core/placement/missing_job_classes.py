@@ -20,7 +20,8 @@ from peercron.core.model.members import Member
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.placement.eligibility import definition_for_placement, is_candidate
-from peercron.core.queries.workers import nodes_for
+from peercron.core.queries.member_names_and_sessions import find_node
+from peercron.core.queries.workers import each_node_for
 from peercron.core.reasons import coded, joined
 
 
@@ -73,12 +74,12 @@ def class_missing_everywhere(state: ClusterState, definition: Definition, run: R
         return ""
     # Except for a shard, the current definition decides which nodes are candidates, even if it has changed.
     now = definition_for_placement(state.jobs[run.job_uid], run)
-    candidates = [member for member in nodes_for(state, now) if is_candidate(state, now, member)]
-    candidates = [member for member in candidates if run.member in ("", member.info.id)] or candidates
-    if not all(refused(run, member) for member in candidates):
+    pinned = find_node(state, run.member)
+    nodes = [pinned] if pinned is not None and is_candidate(state, now, pinned) else each_node_for(state, now)
+    if not all(refused(run, member) for member in nodes if is_candidate(state, now, member)):
         return ""
     reports = {attempt.member: attempt.reason for attempt in run.attempts if attempt.state is AttemptState.REFUSED}
-    names = {member.info.id: member.info.name for member in nodes_for(state, now)}
+    names = {member_id: node.info.name for member_id in reports if (node := find_node(state, member_id))}
     each = joined(coded("labelled", names.get(member_id, member_id), reason) for member_id, reason in reports.items())
     target = target_of(definition)
     return coded("class_missing", target, each) if target else coded("task_missing", each)

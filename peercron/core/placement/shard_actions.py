@@ -11,7 +11,8 @@ A shard is itself a `Run`. It differs from an ordinary run in three ways:
 * The result of a shard is kept in the parent, not in the ledger.
 
 `due_actions` returns the actions that are due for a run and its shards. They depend only on the state. `apply` carries
-them out.
+them out. A run that counts its shards gets the same actions from `actions_for_all` and `actions_for_shard`, which do
+not examine all shards each time.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from peercron.core.model.policies import Guarantee, Losers, Mode, Quorum
 from peercron.core.model.runs import AttemptState, Run, RunState, Shard
 from peercron.core.placement.eligibility import exclusion
 from peercron.core.placement.failure_budget import is_over_budget, outcome_by_budget
-from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL, shard_name, substitute, success_without
+from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL, is_missed, shard_name, substitute, success_without
 from peercron.core.queries.capacity import ROOM_LEVEL
 from peercron.core.queries.health_checks import health_problem
 from peercron.core.queries.member_names_and_sessions import find_node, name_to_store
@@ -64,6 +65,9 @@ class ShardActions:
     ask_again: bool = False
     #: The run ends with this outcome and reason.
     outcome: tuple[RunState, str] | None = None
+
+
+NO_ACTIONS = ShardActions()
 
 
 def shard_id(parent_id: str, n: int) -> str:
@@ -110,6 +114,9 @@ def does_work_of_slot(shard: Run, definition: Definition) -> bool:
 
 def holder_of(state: ClusterState, run_id: str, token: int) -> str:
     """Return the id of the shard whose live attempt has this token. If the run has no such shard, return `run_id`."""
+    if run_id in state.shard_counts:
+        holder = state.shard_tokens.get(token, "")
+        return holder if holder.partition("#")[0] == run_id else run_id
     run = state.runs.get(run_id)
     for shard in live_shards(state, run) if run is not None else ():
         if shard.live_attempt is not None and shard.live_attempt.token == token:
@@ -152,12 +159,11 @@ def due_actions(state: ClusterState, run: Run) -> ShardActions:
         return _cancelled(run, live)
     if definition.mode is Mode.CONTEND:
         return _contended(state, run, definition, live)
-    if live and is_over_budget(run):
-        reason = coded("budget_spent", str(definition.max_failures))
-        return ShardActions(end=tuple([(shard, _outcome_so_far(shard), reason) for shard in _queued(live)]))
+    if live and is_over_budget(state, run):
+        return _budget_spent(definition, live)
     if _has_window(definition):
         live = in_window(definition, live)  # so a node that is away only before its turn has not failed
-    without_node = _without_node(state, run, definition, live)
+    without_node = _without_node(state, definition, live)
     if without_node is not None:
         return without_node
     if not live:
@@ -167,6 +173,33 @@ def due_actions(state: ClusterState, run: Run) -> ShardActions:
     if definition.sync and not run.opened_ms:
         return _before_barrier(state, run, definition, live)
     return ShardActions(start=_queued(live))
+
+
+def actions_for_shard(state: ClusterState, shard: Run) -> ShardActions:
+    """Return the action that is due for one queued shard whose turn has come, in a run that counts its shards."""
+    run, definition = state.runs[shard.parent], shard.definition
+    assert definition is not None, "a shard has a definition from its creation on"
+    if is_over_budget(state, run):
+        return _budget_spent(definition, (shard,))
+    return _without_node(state, definition, (shard,)) or ShardActions(start=(shard,))
+
+
+def actions_for_all(state: ClusterState, run: Run) -> ShardActions:
+    """Return the actions of a run that counts its shards, if it has just been cancelled, stopped or completed."""
+    definition, counts = run.definition, state.shard_counts[run.id]
+    assert definition is not None, "a run with shards has a definition"
+    if len(run.ended) == run.shards:
+        return _cancelled(run, ()) if run.cancel_requested else ShardActions(outcome=_outcome(state, run, definition))
+    if run.cancel_requested and not counts.cancelled:
+        return _cancelled(run, live_shards(state, run))
+    if not counts.stopped and is_over_budget(state, run):
+        return _budget_spent(definition, live_shards(state, run))
+    return NO_ACTIONS
+
+
+def _budget_spent(definition: Definition, live: Sequence[Run]) -> ShardActions:
+    reason = coded("budget_spent", str(definition.max_failures))
+    return ShardActions(end=tuple([(shard, _outcome_so_far(shard), reason) for shard in _queued(live)]))
 
 
 def in_window(definition: Definition, live: list[Run]) -> list[Run]:
@@ -181,7 +214,7 @@ def in_window(definition: Definition, live: list[Run]) -> list[Run]:
 
 def _has_window(definition: Definition) -> bool:
     """Return whether the shards take their turns by number. Otherwise all of them compete for `per_job`."""
-    return definition.max_failures is not None or bool(definition.shards)
+    return definition.max_failures is not None or bool(definition.shards or definition.workers)
 
 
 def _outcome_so_far(shard: Run) -> RunState:
@@ -200,7 +233,7 @@ def _cancelled(run: Run, live: Sequence[Run]) -> ShardActions:
     )
 
 
-def _without_node(state: ClusterState, run: Run, definition: Definition, live: Sequence[Run]) -> ShardActions | None:
+def _without_node(state: ClusterState, definition: Definition, live: Sequence[Run]) -> ShardActions | None:
     """Return the actions for queued shards whose nodes cannot run them, or None if there is no such shard.
 
     Each of these shards moves to another node, waits for its own node to return, or ends. Shards that are still in
@@ -211,13 +244,31 @@ def _without_node(state: ClusterState, run: Run, definition: Definition, live: S
         if not shard.member or (state.level >= TAKEOVER_LEVEL and state.now_ms < shard.not_before_ms):
             continue
         if reason := shard_problem(state, definition, shard):
-            if other := substitute(state, definition, shard, members_of(state, run)):
+            if other := substitute_for(state, shard):
                 return ShardActions(move=((shard, other),))
             until_ms = node_awaited_until_ms(shard, state.now_ms) if state.level >= TAKEOVER_LEVEL else 0
             if until_ms:
                 return ShardActions(wait=((shard, until_ms),))
-            ends.append((shard, RunState.LOST, reason))
+            ends.append((shard, _outcome_without_node(state, definition, shard), reason))
     return ShardActions(end=tuple(ends)) if ends else None
+
+
+def _outcome_without_node(state: ClusterState, definition: Definition, shard: Run) -> RunState:
+    """Return the outcome of a shard that its node cannot run.
+
+    With a failure budget, a worker that a new run would leave out is also left out when its turn comes.
+    """
+    if not definition.workers or definition.max_failures is None or definition.count or shard.attempts:
+        return RunState.LOST
+    worker = state.workers.get(shard.member)
+    return RunState.LOST if worker is not None and is_missed(state, definition, worker) else RunState.SKIPPED
+
+
+def substitute_for(state: ClusterState, shard: Run) -> str:
+    """Return the id of the member that takes the shard over, or "" if there is none; see `substitute`."""
+    definition = shard.definition
+    assert definition is not None, "a shard has a definition from its creation on"
+    return substitute(state, definition, shard, members_of(state, state.runs[shard.parent])) if definition.count else ""
 
 
 def members_of(state: ClusterState, run: Run) -> set[str]:

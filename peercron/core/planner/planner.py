@@ -39,6 +39,7 @@ from peercron.core.placement.shard_actions import (
     shard_problem,
     with_shards,
 )
+from peercron.core.planner.blocked_shards import BlockedShards
 from peercron.core.planner.constants import AT_ONCE, REST_MS
 from peercron.core.planner.cursors import is_pending, next_fire
 from peercron.core.planner.joins import JoinPlanner
@@ -48,6 +49,7 @@ from peercron.core.planner.pause_ends import PausePlanner
 from peercron.core.planner.queue_item_runs import QueuePlanner
 from peercron.core.planner.slice_mode import SlicePlanner
 from peercron.core.planner.stalled_restores import RestorePlanner
+from peercron.core.planner.workers import WorkerPlanner
 from peercron.core.queries.capacity import awaited_members, job_full, node_full, pool_full
 from peercron.core.queries.locks import blocks_free_lock, finds_lock_queue_full, lock_taken, waiter_id_of
 from peercron.core.reasons import code_of, stored, words
@@ -89,7 +91,7 @@ class Planner:
         """
         self._state = state
         self._leading_since_ms = leading_since_ms
-        state.changed_jobs, state.changed_groups = {}, {}
+        state.changed_jobs = {}
         self._roster_revision = state.roster_revision
         self._now_ms = state.now_ms
         #: Slots that become due before `_gathers_until_ms` wait until then, and are fired together.
@@ -114,12 +116,16 @@ class Planner:
         self._joins = JoinPlanner(state)
         self._locks = LockPlanner(state)
         self._queues = QueuePlanner(state)
+        self._workers = WorkerPlanner(state)
+        self._shards = BlockedShards(state)
         #: Job uid -> the reason why the job's last Fire command was refused or could not be made.
         self.problems: dict[str, str] = {}
 
     def close(self) -> None:
         """Stop observing the state."""
-        self._state.changed_jobs = self._state.changed_groups = None
+        self._state.changed_jobs = None
+        self._workers.close()
+        self._shards.close()
         self._locks.close()
         self._queues.close()
 
@@ -146,14 +152,15 @@ class Planner:
     def observe(self) -> None:
         """Examine the jobs, runs, locks and queues that have changed since the last call. `plan` calls this."""
         changed, self._state.changed_jobs = self._state.changed_jobs or {}, {}
+        changed |= dict.fromkeys(self._workers.woken_jobs())
         for uid in changed:
             self._examine_job(uid)
         live = [run_id for uid in changed for run_id in self._state.live_runs.get(uid, ())]
-        self._examine_runs([each for run_id in live for each in with_shards(self._state, run_id)])
+        self._examine_runs(self._shards.changed())
+        self._examine_runs([each for run_id in live for each in self._with_shards(run_id)])
         self._locks.observe()
         self._queues.observe()
-        groups, self._state.changed_groups = self._state.changed_groups, {}
-        if groups or self._roster_revision != self._state.roster_revision:
+        if self._roster_revision != self._state.roster_revision:
             self._roster_revision = self._state.roster_revision
             self._unseen_runs = _runs_to_examine(self._state)
             self._queues.examine_all()
@@ -193,19 +200,25 @@ class Planner:
             self._unseen_jobs
             or self._unseen_runs
             or state.changed_jobs
-            or state.changed_groups
+            or self._workers.has_woken_jobs()
             or self._roster_revision != state.roster_revision
         ):
             return state.now_ms
         if not self._room():
             return None
-        if any(run_id not in self._placing for run_id in runs_with_room(state)):
+        if state.changed_worker_queues or any(run_id not in self._placing for run_id in runs_with_room(state)):
             return state.now_ms
         parts = (self._uncomputed, self._waiting, self._slices, self._pauses, self._locks, self._queues, self._restores)
         dues = [part.next_ms() for part in (*parts, self._joins)]
         if (slot_ms := self._due.next_ms()) is not None:
             dues.append(max(slot_ms, self._gathers_until_ms))
         return min((due_ms for due_ms in dues if due_ms is not None), default=None)
+
+    def _with_shards(self, run_id: str) -> list[str]:
+        """Return the ids of the run and of those shards that a change of its job may concern."""
+        if run_id in self._state.shard_counts:
+            return [run_id, *self._shards.woken(self._state.runs[run_id], self._can_go_on)]
+        return with_shards(self._state, run_id)
 
     def _examine_batch(self) -> None:
         for _ in range(min(JOBS_SEEN_PER_PLAN_MAX, len(self._unseen_jobs))):
@@ -222,6 +235,7 @@ class Planner:
 
     def _examine_job(self, uid: str) -> None:
         self._queues.examine(uid)
+        self._workers.examine(uid)
         self._pauses.examine(uid)
         self._joins.examine(uid)
         job, cursor = self._state.jobs.get(uid), self._state.cursors.get(uid)
@@ -252,6 +266,7 @@ class Planner:
                 self._unblocked[run_id] = None
             elif full and self._ready_ms(run_id) <= self._now_ms and self._waits_for_room(run_id, known):
                 self._waiting.drop(run_id)
+                self._shards.add(run_id)
             else:
                 self._waiting.put(run_id, self._ready_ms(run_id))
 
@@ -304,6 +319,8 @@ class Planner:
         """
         with_room = dict.fromkeys(run_id for run_id in runs_with_room(self._state) if run_id not in self._placing)
         places = [self._place(run_id) for run_id in islice(with_room, self._room())]
+        most = min(self._room(), PLACEMENTS_PER_PLAN_MAX)
+        places += [self._place(run_id) for run_id in self._workers.runs_to_place(most, self._placing)]
         for _ in range(PLACEMENTS_PER_PLAN_MAX):
             run_id = self._waiting.pop(self._now_ms) if self._room() else None
             if run_id is None:
@@ -312,9 +329,14 @@ class Planner:
                 continue
             if self._finds_lock_queue_full(run_id):
                 self._waiting.put(run_id, self._now_ms + FULL_QUEUE_REST_MS)
-            elif not self._waits_for_room(run_id) and self._has_node(run_id):
+            elif self._can_go_on(run_id):
                 places.append(self._place(run_id))
+            else:
+                self._shards.add(run_id)
         return places
+
+    def _can_go_on(self, run_id: str) -> bool:
+        return not self._waits_for_room(run_id) and self._has_node(run_id)
 
     def _finds_lock_queue_full(self, run_id: str) -> bool:
         run = self._state.runs[run_id]
@@ -333,6 +355,8 @@ class Planner:
         all members are full.
         """
         state = self._state
+        if run_id in state.awaited_workers:
+            return self._workers.stays_in_queues(run_id, {})
         awaited = awaited_members(state, run_id)
         if not awaited:
             return False
@@ -362,6 +386,8 @@ class Planner:
         if before and before not in self._placing:
             return False  # placing the sibling shard `before` unblocks this shard
 
+        if run_id in self._state.awaited_workers or (run.is_pinned_shard and run.member in self._state.workers):
+            return True  # PlaceRun starts or ends the run, or puts it into the right queues of workers
         if run.is_pinned_shard and run.definition is not None and node_full(self._state, run.definition, run.member):
             # The shard's node already has as many attempts of the job as `per_node` allows. The shard waits until one
             # of them ends. But if the node cannot run the shard at all, for example because it is offline, a placement
@@ -395,9 +421,12 @@ class Planner:
         run_id = command.run_id
         unblocked = run_id in self._unblocked
         self._unblocked.pop(run_id, None)
+        self._workers.settle(run_id)
         if self._placing.pop(run_id, None) is None or not needs_leader(self._state, run_id):
             return
-        early = unblocked or self._ready_ms(run_id) > self._state.now_ms
+        # No change of the job examines a counted shard, so `_unblocked` cannot tell whether it has become ready.
+        is_counted = self._state.runs[run_id].parent in self._state.shard_counts
+        early = unblocked or is_counted or self._ready_ms(run_id) > self._state.now_ms
         if isinstance(verdict, Refused) and verdict.code is Refusal.NOT_READY and not early:
             if code_of(verdict.detail) in placement.BUSY:
                 self._waiting.put(run_id, AT_ONCE)  # a node may have room again by now

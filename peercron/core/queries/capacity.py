@@ -85,12 +85,13 @@ def has_room_for(state: ClusterState, run_id: str, member_id: str) -> bool:
 
 
 def awaited_members(state: ClusterState, run_id: str) -> set[str]:
-    """Return the ids of the members in whose queues the run waits for room.
+    """Return the ids of the members in whose queues the run waits for room, or its keys in `worker_queues`.
 
     The result may be out of date: an edit of the job, a health check or a limit per node can change which members the
     run should wait for.
     """
-    return {member_id for member_id, queue in state.room_queues.items() if run_id in queue}
+    members = {member_id for member_id, queue in state.room_queues.items() if run_id in queue}
+    return members.union(state.awaited_workers.get(run_id, ()))
 
 
 def places_left(state: ClusterState, member_id: str) -> int:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.health_checks import Check
+from peercron.core.model.health_checks import Check, FileProbe
 from peercron.core.model.health_results import Opinion
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
+from peercron.core.model.triggers import ProbeTrigger
 from peercron.core.reasons import coded
 
 
@@ -54,3 +55,13 @@ def results_of(state: ClusterState, job_uid: str, check: Check, subject: str) ->
     observers = state.members if check.by_peers else (subject,)
     found = ((observer, results.get((check.name, subject, observer))) for observer in observers)
     return {observer: opinion for observer, opinion in found if opinion is not None}
+
+
+def is_probed_by_members(definition: Definition) -> bool:
+    """Return whether the members probe the trigger of a job for workers. Only a file is probed on the workers."""
+    trigger = definition.trigger
+    return (
+        bool(definition.workers)
+        and isinstance(trigger, ProbeTrigger)
+        and not isinstance(trigger.check.probe, FileProbe)
+    )

@@ -69,12 +69,18 @@ def _fields_of(row: Shard | Attempt) -> list[Any]:
     The packed bytes must be the same as on members that run release 0.2.0. So every field of that release is included,
     even if it has its default value. Newer fields at the end are left out if they have their default values.
     """
-    values = [getattr(row, field.name) for field in fields(row)]
+    kind: type = type(row)
+    values = list(_all_values(kind)(row))
     for default in reversed(_unknown_to_0_2()) if isinstance(row, Attempt) else ():
         if values[-1] != default:
             break
         values.pop()
     return values
+
+
+@cache
+def _all_values(row: type) -> Callable[[Any], tuple[Any, ...]]:
+    return attrgetter(*[field.name for field in fields(row)])
 
 
 @cache

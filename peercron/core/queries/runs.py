@@ -27,9 +27,9 @@ def find_run(state: ClusterState, run_id: str) -> Run | None:
 
 def _ended_shard(parent: Run | None, n: str) -> Run | None:
     """Return the ended shard with this number as a run, or None if the shard is still live or does not exist."""
-    if parent is None:
+    if parent is None or not (n.isdecimal() and len(n) < 10 and str(number := int(n)) == n):
         return None
-    return next((run_of_shard(parent, shard) for shard in parent.ended if str(shard.n) == n), None)
+    return next((run_of_shard(parent, shard) for shard in parent.ended if shard.n == number), None)
 
 
 def run_of_shard(parent: Run, shard: Shard) -> Run:

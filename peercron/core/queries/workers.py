@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.workers import Worker, WorkerIndex
+from peercron.core.queries.capacity import room_on
 
 
 def worker_index(state: ClusterState) -> WorkerIndex:
@@ -28,6 +29,7 @@ def index_all(state: ClusterState) -> WorkerIndex:
 
 def add_to_index(state: ClusterState, index: WorkerIndex, worker: Worker) -> None:
     index.by_name[worker.info.name] = worker.info.id
+    index.unchecked[worker.info.id] = None
     insort(index.groups.setdefault(worker.group, []), worker.info.id)
     if gets_work(state, worker):
         insort(index.available.setdefault(worker.group, []), worker.info.id)
@@ -35,13 +37,30 @@ def add_to_index(state: ClusterState, index: WorkerIndex, worker: Worker) -> Non
 
 def remove_from_index(index: WorkerIndex, worker: Worker) -> None:
     del index.by_name[worker.info.name]
-    for table in (index.groups, index.available):
-        ids = table.get(worker.group, [])
-        at = bisect_left(ids, worker.info.id)
-        if ids[at : at + 1] == [worker.info.id]:
-            del ids[at]
-            if not ids:
-                del table[worker.group]
+    index.unchecked.pop(worker.info.id, None)
+    for table in (index.groups, index.available, index.with_room):
+        _discard(table, worker)
+
+
+def _discard(table: dict[str, list[str]], worker: Worker) -> None:
+    ids = table.get(worker.group, [])
+    at = bisect_left(ids, worker.info.id)
+    if ids[at : at + 1] == [worker.info.id]:
+        del ids[at]
+        if not ids:
+            del table[worker.group]
+
+
+def with_room(state: ClusterState) -> Mapping[str, Sequence[str]]:
+    """Return group -> sorted ids of its workers that get work and can take another attempt now."""
+    index = worker_index(state)
+    for worker_id in index.unchecked:
+        worker = state.workers[worker_id]
+        _discard(index.with_room, worker)
+        if gets_work(state, worker) and room_on(state, worker_id):
+            insort(index.with_room.setdefault(worker.group, []), worker_id)
+    index.unchecked.clear()
+    return index.with_room
 
 
 def gets_work(state: ClusterState, worker: Worker) -> bool:
@@ -65,9 +84,15 @@ def nodes_for(state: ClusterState, definition: Definition) -> Sequence[Member]:
 
     If the job names its workers in `order` or `nodes`, only these are returned.
     """
+    return list(each_node_for(state, definition))
+
+
+def each_node_for(state: ClusterState, definition: Definition) -> Iterator[Member]:
+    """Yield the nodes of `nodes_for`, for callers that need only the first ones."""
     if not definition.workers:
-        return list(state.members.values())
+        return iter(state.members.values())
     if names := definition.order or definition.nodes:
         named = [worker_named(state, name) for name in names]
-        return [worker for worker in named if worker is not None and worker.group in definition.workers]
-    return workers_of(state, definition.workers)
+        return (worker for worker in named if worker is not None and worker.group in definition.workers)
+    ids = worker_index(state).groups
+    return (state.workers[worker_id] for group in definition.workers for worker_id in ids.get(group, ()))

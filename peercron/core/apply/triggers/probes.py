@@ -6,13 +6,13 @@ says which.
 
 from __future__ import annotations
 
-from peercron.core import placement
 from peercron.core.apply.triggers.events import run_on_event
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.health_checks import TRIGGER_CHECK, FileProbe
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.triggers import ProbeTrigger
+from peercron.core.placement.eligibility import may_probe
 from peercron.core.queries.member_names_and_sessions import node_of
 from peercron.core.reasons import coded
 
@@ -55,7 +55,7 @@ def _result_of(state: ClusterState, job: Job, observer: str) -> bool | None:
 
 def _majority(state: ClusterState, job: Job) -> bool | None:
     """Return the result that more than half of the probing nodes report, or None."""
-    probing = [member for member in state.members.values() if placement.may_run(state, member, job.definition)]
+    probing = [member for member in state.members.values() if may_probe(state, member, job.definition)]
     results = [_result_of(state, job, member.info.id) for member in probing]
     for verdict in (True, False):
         if 2 * results.count(verdict) > len(probing):

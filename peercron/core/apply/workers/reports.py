@@ -24,7 +24,9 @@ def worker_report(state: ClusterState, command: WorkerReport) -> Verdict:
         return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, name)
     if isinstance(report, ReportHealth):
         return APPLY[ReportHealth](state, replace(report, observer=worker_id, session=command.session))
-    run = find_run(state, report.run_id)
+    parent_id, is_shard, _ = report.run_id.partition("#")
+    # A late result of a shard is not noted after its run has ended, because that would unpack all its shards.
+    run = find_run(state, report.run_id) if not is_shard or parent_id in state.runs else None
     attempt = next((each for each in run.attempts if each.token == report.token), None) if run is not None else None
     if attempt is None or attempt.member != worker_id:
         return stale_attempt(state, report.run_id, report.token)

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
+from itertools import islice
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import WORKERS_COMPARED
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.policies import Losers, Mode, RetryOn
 from peercron.core.model.runs import AttemptState, Run, Shard
+from peercron.core.model.workers import Worker
 from peercron.core.placement.eligibility import exclusion, is_candidate
 from peercron.core.placement.missing_job_classes import untried_members
 from peercron.core.placement.modes.single import hash_weight, live_attempts_on
+from peercron.core.placement.workers import ring, takes_any_worker
 from peercron.core.queries.capacity import node_full
 from peercron.core.queries.health_checks import health_problem
 from peercron.core.queries.member_names_and_sessions import name_to_store
-from peercron.core.queries.workers import nodes_for
+from peercron.core.queries.workers import nodes_for, worker_index
 from peercron.core.reasons import coded
 
 #: From this feature level on, a shard that was lost with its member can run again.
@@ -32,23 +36,26 @@ def shard_members(state: ClusterState, definition: Definition, run: Run, candida
     If the job has `order`, these are the candidates named there, in that order. If it has `count`, they are the least
     loaded candidates. Otherwise, all candidates get one.
 
-    With `max_failures`, the members are in the order of their names, unless the job has `order`. Offline members then
-    get a shard too, unless the job has `count`.
+    With `max_failures` or `workers`, they are in the order of their names, unless the job has `order`. With
+    `max_failures`, offline members get a shard too, unless the job has `count`.
     """
-    if definition.max_failures is None:
+    if definition.max_failures is None and not definition.workers:
         return _chosen(state, definition, run, candidates)
     offline = (
         []
         if definition.count
-        else [each for each in nodes_for(state, definition) if _is_missed(state, definition, each)]
+        else [each for each in nodes_for(state, definition) if is_missed(state, definition, each)]
     )
     members = _chosen(state, definition, run, [*candidates, *offline])
     return members if definition.order else sorted(members, key=lambda member: member.info.name)
 
 
-def _is_missed(state: ClusterState, definition: Definition, member: Member) -> bool:
-    """Return whether the member should run the job but is offline or stopping. A drained member is not missed."""
-    is_away = not member.open or member.stopping
+def is_missed(state: ClusterState, definition: Definition, member: Member) -> bool:
+    """Return whether the member should run the job but is offline or stopping.
+
+    A drained member is not missed, and neither is an ephemeral worker.
+    """
+    is_away = (not member.open or member.stopping) and not (isinstance(member, Worker) and member.ephemeral)
     return is_away and member.info.id not in state.drained and is_candidate(state, definition, member)
 
 
@@ -72,10 +79,17 @@ def absent_nodes(state: ClusterState, definition: Definition, present: Sequence[
         return ()
     named = definition.order or definition.nodes
     absent: dict[str, str] = dict.fromkeys(named, coded("node_name_unknown"))
-    if not (named or definition.where):  # a node that has never had a session has no tags for `where`
+    if not (
+        named or definition.where or definition.workers
+    ):  # a node that has never had a session has no tags for `where`
         absent |= {seat.name: coded("session_closed") for seat in state.seats.values() if seat.runs_jobs and seat.name}
+    ids = {member.info.id for member in present}
     for member in nodes_for(state, definition):
-        if is_candidate(state, definition, member) and (not named or member.info.name in named):
+        if (
+            member.info.id not in ids
+            and is_candidate(state, definition, member)
+            and (not named or member.info.name in named)
+        ):
             why = exclusion(state, definition, member) or health_problem(state, definition, member)
             absent[member.info.name] = why or coded("node_lacks_class")
         else:
@@ -120,14 +134,18 @@ def substitute(state: ClusterState, definition: Definition, shard: Run, taken: C
         or (state.stage is not None and state.stage.ending)
     ):
         return ""
-    free = [
+    is_group = takes_any_worker(definition)
+    nodes = (
+        ring(state, worker_index(state).available, definition, shard.id) if is_group else nodes_for(state, definition)
+    )
+    free = (
         member
-        for member in nodes_for(state, definition)
+        for member in nodes
         if member.info.id not in taken
         and not exclusion(state, definition, member)
         and not health_problem(state, definition, member)
-    ]
-    able = untried_members(state, definition, shard, free)
+    )
+    able = untried_members(state, definition, shard, list(islice(free, WORKERS_COMPARED if is_group else None)))
     return _by_load(state, definition, shard, able)[0].info.id if able else ""
 
 

@@ -4,19 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import islice
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX
+from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, TAKEN_PER_JOB_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.policies import Concurrency
 from peercron.core.model.runs import Run
-from peercron.core.placement.eligibility import eligible
+from peercron.core.placement.eligibility import eligible, ineligibility
 from peercron.core.placement.modes.single import hash_weight, least_loaded, live_attempts_on
 from peercron.core.placement.result import Choice, preferred_members
 from peercron.core.placement.suspect_members import without_suspects
+from peercron.core.placement.workers import ring, takes_any_worker
 from peercron.core.queries.capacity import live_attempts_of
 from peercron.core.queries.queue_item_runs import queue_index, run_to_continue, waits_in_queue
+from peercron.core.queries.workers import worker_index
 from peercron.core.reasons import coded
 
 
@@ -24,20 +27,24 @@ def free_capacity(state: ClusterState, job: Job) -> int:
     """Return how many more queue items the job can process now.
 
     In mode queue, each run has its own item. While this item waits in the queue, the run does not count against the
-    job's concurrency limits.
+    job's concurrency limits. For a group of workers, the count may stop at TAKEN_PER_JOB_MAX.
     """
     limits, live = job.definition.concurrency, state.live_runs.get(job.uid, ())
     if len(live) >= LIVE_RUNS_PER_JOB_MAX and not _is_own(state, job):
         return 0
-    free = sum(limits.per_node - live_attempts_of(state, job.uid, node.info.id) for node in _consumers(state, job))
     busy = [run for run_id in live if not waits_in_queue(run := state.runs[run_id])]
     waiting = sum(run.live_attempt is None for run in busy)
+    consumers = _consumers(state, job, waiting + TAKEN_PER_JOB_MAX)
+    free = sum(limits.per_node - live_attempts_of(state, job.uid, node.info.id) for node in consumers)
     most = min(limits.per_job or LIVE_RUNS_PER_JOB_MAX, LIVE_RUNS_PER_JOB_MAX)
     return max(0, min(free - waiting, most - len(busy)))
 
 
-def _consumers(state: ClusterState, job: Job) -> Sequence[Member]:
+def _consumers(state: ClusterState, job: Job, enough: int) -> Sequence[Member]:
     """Return the members that can take an item now. An item waits for a busy member rather than go to a suspect."""
+    if takes_any_worker(job.definition) and not (state.stage is not None and state.stage.ending):
+        workers = ring(state, worker_index(state).available, job.definition, job.uid)
+        return list(islice((each for each in workers if not ineligibility(state, job.definition, each)), enough))
     members = eligible(state, job.definition)
     if not any(member.suspect for member in members):
         return members
