@@ -50,9 +50,11 @@ from peercron.core.model.runs import (
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import EventTrigger, ProbeTrigger, QueueTrigger, Trigger
 from peercron.core.queries.capacity import count_all
+from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.packed_runs import unpack_entry, unpack_run
 from tests.core.lock_invariants import lock_violations, valid_grants
 from tests.core.queue_invariants import queue_violations
+from tests.core.worker_invariants import worker_violations
 
 #: `Attempt.session` of attempts that a node has started without the leader (mode slice with on_absent = skip).
 NO_SESSION = 0
@@ -64,6 +66,7 @@ def violations(state: ClusterState) -> list[str]:
         *(_runs, _live_runs, _attempts, _live_attempts, _unplaced, _ledger, _jobs, _members, _shards, _results),
         *(_limits, _leases, _slices, _keys, _changes, _idempotency, _health, _placement_history, _dependencies, _flows),
         *(_pools, _room, _missing_classes, _tokens, _payloads, queue_violations, lock_violations),
+        worker_violations,
     )
     return [problem for check in checks for problem in check(state)]
 
@@ -207,7 +210,7 @@ def _live_attempts(state: ClusterState) -> Iterator[str]:
             if attempt.state not in LIVE_ATTEMPT_STATES:
                 continue
             found.setdefault(attempt.member, {})[run.id] = attempt.token
-            member = state.members.get(attempt.member)
+            member = find_node(state, attempt.member)
             if member is None or attempt.session > member.session:
                 yield f"the live attempt of {run.id} belongs to an unknown session"
             elif not attempt.lost_after_ms and (not member.open or member.session != attempt.session):
@@ -254,7 +257,9 @@ def _next_shards(state: ClusterState, run: Run) -> set[str]:
     assert not live or run.definition is not None
     if run.definition is not None and (run.definition.mode is Mode.CONTEND or run.definition.order):
         return set(queued[:1]) if len(queued) == len(live) else set()
-    rolls = run.definition is not None and (run.definition.max_failures is not None or run.definition.shards)
+    rolls = run.definition is not None and (
+        run.definition.max_failures is not None or run.definition.shards or run.definition.workers
+    )
     if rolls and run.definition.concurrency.per_job:
         return set(queued) & {each.id for each in live[: run.definition.concurrency.per_job]}
     return set(queued)
@@ -476,7 +481,7 @@ def _members(state: ClusterState) -> Iterator[str]:
         yield "two invitations have the same name"
     if len(state.seats) + len(state.invitations) > MEMBERS_MAX:
         yield "members and invitations together are more than MEMBERS_MAX"
-    if not state.drained.keys() <= (state.seats or state.members).keys():
+    if not state.drained.keys() <= (state.seats or state.members).keys() | state.workers.keys():
         yield "a drained node is not a member"
 
 
@@ -489,7 +494,7 @@ def _placement_history(state: ClusterState) -> Iterator[str]:
     for uid, rotation in state.turns.items():
         if not rotation or len({place.member for place in rotation}) < len(rotation):
             yield f"the rotation of job {uid} is empty or has a member twice: {rotation}"
-    if not state.wellness.keys() <= state.members.keys():
+    if not state.wellness.keys() <= state.members.keys() | state.workers.keys():
         yield "`wellness` has a node that is not a member"
     if any(not 0 <= row.fell_ms <= state.now_ms or row.well_ms > state.now_ms for row in state.wellness.values()):
         yield "`wellness` has an instant that is negative or in the future"
@@ -497,7 +502,7 @@ def _placement_history(state: ClusterState) -> Iterator[str]:
 
 def _missing_classes(state: ClusterState) -> Iterator[str]:
     for member_id, targets in state.lacking.items():
-        if not targets or len(set(targets)) < len(targets) or not state.members[member_id].open:
+        if not targets or len(set(targets)) < len(targets) or not find_node(state, member_id).open:
             yield f"`lacking` has {targets} for {member_id}: no targets, a target twice, or an offline node"
 
 
@@ -664,8 +669,8 @@ def _health(state: ClusterState) -> Iterator[str]:
         for check, subject, observer in results:
             if check not in {each.name for each in checked.get(uid, ())}:
                 yield f"{observer} has a result of check {check}, which job {uid} does not have"
-            member = state.members.get(observer)
-            if member is None or not member.open or subject not in state.members:
+            member = find_node(state, observer)
+            if member is None or not member.open or find_node(state, subject) is None:
                 yield f"a result about {subject} is kept, although {subject} or the observer {observer} is gone"
 
 

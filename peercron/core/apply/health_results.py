@@ -131,7 +131,7 @@ def _is_asked(state: ClusterState, job: Job, observer: str, report: HealthReport
 
 
 def _drop(state: ClusterState, node_id: str, gone: Gone) -> None:
-    """Drop results by or about this node. Those of a job with `workers` are looked up, because it may have thousands."""
+    """Drop results by or about this node. Those of a job with `workers` are looked up, as it may have thousands."""
     for job_uid in tuple(state.health):
         definition = state.jobs[job_uid].definition
         if definition.workers:

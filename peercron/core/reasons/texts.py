@@ -587,6 +587,7 @@ TEXTS: Final[dict[str, str]] = {
     "worker_was_removed": "worker {0} was removed or replaced; to join again, start it with an empty data directory and a token",
     "worker_needs_token": "worker {0} is not known, and has no valid token with scope worker; create one with `peercron token create NAME --scope worker --group GROUP`",
     "worker_of_other_group": "worker {0} is in group {1}, but its token is for group {2}; to move it, remove the worker, and start it with an empty data directory",
+    "worker_open_elsewhere": "worker {0} has an open session from before a reboot, or from a copy of its data directory; it must expire first",
     "name_of_member": "a member of the cluster has the name {0}; give the worker another one with --name",
     "name_of_worker": "a worker has the name {0}; choose another name, or remove the worker",
     "name_in_other_group": "a worker of another group has the name {0}; choose another one with --name, or remove that worker",

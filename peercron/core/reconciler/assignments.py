@@ -10,7 +10,7 @@ from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.core.placement.shard_actions import at_barrier
 from peercron.core.queries.capacity import is_repeatable_call
-from peercron.core.queries.member_names_and_sessions import has_open_session
+from peercron.core.queries.member_names_and_sessions import has_open_session, node_of
 from peercron.core.reasons import words
 from peercron.core.reconciler.lost_after import LostAfterRange, lost_after_range
 
@@ -92,7 +92,7 @@ def attempt_terms(state: ClusterState, run: Run) -> AttemptTerms:
 
 def is_stopping(state: ClusterState, node_id: str) -> bool:
     """Return whether the node's session is marked as stopping."""
-    return state.members[node_id].stopping
+    return node_of(state, node_id).stopping
 
 
 def _held(state: ClusterState, member_id: str, session: int) -> dict[str, int]:

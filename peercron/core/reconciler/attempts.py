@@ -14,6 +14,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import AttemptState
 from peercron.core.placement import eligible
+from peercron.core.queries.member_names_and_sessions import node_of
 from peercron.core.reconciler.assignments import Assignment, Assignments
 
 SUPERSEDED = "the attempt no longer belongs to this node"
@@ -108,7 +109,7 @@ def can_give_back(state: ClusterState, member_id: str, run_id: str) -> bool:
     Below feature level 4 the cluster cannot know that the member stops. But the next attempt avoids the member that has
     lost the last one. Each member does this only once for a run, or two stopping members would use up its attempts.
     """
-    if state.members[member_id].stopping:
+    if node_of(state, member_id).stopping:
         return True
     run = state.runs[run_id]
     if run.member or any(each.member == member_id and each.started_ms is None for each in run.attempts[:-1]):

@@ -12,6 +12,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.queries.disconnected_attempts import LOST_AFTER_LEVEL
+from peercron.core.queries.member_names_and_sessions import node_of
 
 #: An attempt gets each of these values from that age on. So the delay never exceeds the work at stake.
 STEPS_MS: Final = (10_000, 30_000, 120_000, 300_000)
@@ -70,4 +71,4 @@ def _has_one_node(state: ClusterState, run: Run, definition: Definition) -> bool
     if len(definition.nodes) != 1 or (job is not None and job.definition.nodes != definition.nodes):
         return False
     holds = definition.lock or definition.pool or run.delivery or run.parent
-    return not holds and bool(state.members[run.attempts[-1].member].info.machine)
+    return not holds and bool(node_of(state, run.attempts[-1].member).info.machine)

@@ -157,8 +157,13 @@ def _stranger(
 
 def _old_session(state: ClusterState, command: OpenWorkerSession, known: Worker | None) -> Refused | None:
     session = command.session
-    if known is None or session > known.session:
+    if known is None:
         return None
+    if session > known.session:
+        is_restart = bool(known.info.place) and known.info.place == command.info.place
+        # Otherwise two copies of a data directory would take the session from each other for ever.
+        may_open = is_restart or not known.open
+        return None if may_open else refuse(state.index, Refusal.NOT_READY, "worker_open_elsewhere", known.info.name)
     if session < known.session:
         return refuse(state.index, Refusal.STALE_SESSION, "session_older", session, known.info.name, known.session)
     if known.open:

@@ -43,7 +43,7 @@ def shard_members(state: ClusterState, definition: Definition, run: Run, candida
         return _chosen(state, definition, run, candidates)
     offline = (
         []
-        if definition.count
+        if definition.count or definition.max_failures is None
         else [each for each in nodes_for(state, definition) if is_missed(state, definition, each)]
     )
     members = _chosen(state, definition, run, [*candidates, *offline])
