@@ -102,7 +102,7 @@ def some_state(dice: Random, steps: int) -> ClusterState:
 
 def tables(state: ClusterState) -> dict[str, object]:
     """Return copies of all fields of the state that a refused restore must not change."""
-    left_out = {"index", "now_ms", "stage", "staged", "staged_state", "changed_jobs", "queue_indexes"}
+    left_out = {"index", "now_ms", "stage", "staged", "staged_state", "changed_jobs", "queue_indexes", "worker_index"}
     return {f.name: copy.deepcopy(getattr(state, f.name)) for f in fields(state) if f.name not in left_out}
 
 
@@ -117,6 +117,10 @@ def test_every_table_is_either_restored_or_kept() -> None:
     replicated = {f.name for f in fields(ClusterState) if not f.metadata.get("transient")}
     assert set(taken()) | KEPT == replicated
     assert set(taken()) == {
+        "worker_queues",
+        "awaited_workers",
+        "shard_counts",
+        "shard_tokens",
         *("jobs", "job_uids", "cursors", "runs", "live_runs", "ended_runs", "run_count", "recent_runs", "ledger"),
         *("deleted_jobs", "live_attempts", "unplaced", "keys", "key_count"),
         *("leases", "client_leases", "slices", "slices_through", "listening"),

@@ -43,7 +43,8 @@ def test_a_token_has_a_name_scopes_and_a_lifetime() -> None:
 
 
 def test_a_scope_includes_smaller_ones() -> None:
-    assert allowed((Scope.ADMIN,)) == set(Scope)
+    assert allowed((Scope.ADMIN,)) == set(Scope) - {Scope.WORKER}
+    assert allowed((Scope.WORKER,)) == {Scope.WORKER}
     assert allowed((Scope.JOBS,)) == {Scope.READ, Scope.RUN, Scope.JOBS}
     assert allowed((Scope.DATA, Scope.RUN)) == {Scope.READ, Scope.DATA, Scope.RUN}
     assert allowed(()) == frozenset()
