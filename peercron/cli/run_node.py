@@ -17,15 +17,23 @@ from peercron.host.parent_process import end_with_parent, wait_for_parent
 Command = Callable[..., Any]
 
 
-def node_options(command: Command) -> Command:
-    """Add an option for every setting.
+def setting_options(fields: tuple[Field, ...], file_name: str) -> Callable[[Command], Command]:
+    """Return a decorator that adds an option for every setting, and --config.
 
     Click does not check the values, because `load` checks them and reports all errors at once.
     """
-    for spec in reversed(FIELDS):
-        command = _option(spec)(command)
-    config = click.option("--config", metavar="FILE", help=f"Settings file (node.toml).  [env var: {CONFIG_VARIABLE}]")
-    return config(command)
+
+    def decorate(command: Command) -> Command:
+        for spec in reversed(fields):
+            command = _option(spec)(command)
+        text = f"Settings file ({file_name}).  [env var: {CONFIG_VARIABLE}]"
+        return click.option("--config", metavar="FILE", help=text)(command)
+
+    return decorate
+
+
+def node_options(command: Command) -> Command:
+    return setting_options(FIELDS, "node.toml")(command)
 
 
 def _option(spec: Field) -> Callable[[Command], Command]:

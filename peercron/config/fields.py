@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from enum import Enum, auto
 from pathlib import Path
@@ -240,6 +240,65 @@ FIELDS = (
         default="peercron",
     ),
 )  # fmt: skip
+
+
+def _as_for_nodes(key: str, text: str = "") -> Field:
+    """Return a setting of nodes for a worker, with another help if `text` is given."""
+    (spec,) = (spec for spec in FIELDS if spec.key == key)
+    return replace(spec, help=text or re.sub(r"\bnode\b", "worker", spec.help))
+
+
+WORKER_FIELDS = (
+    Field(
+        "addr", "URL,…",
+        "HTTP addresses of voters, or of a proxy in front of them. The worker learns the other voters from them. "
+        "Example: https://a:8400,https://b:8400.",
+        Kind.LIST, (),
+    ),
+    Field(
+        "token_file", "FILE",
+        "File with a worker token, which names the group. Only the first start needs it. "
+        "Default: the token in PEERCRON_TOKEN.",
+        Kind.PATH, None,
+    ),
+    Field(
+        "cacert", "FILE", "Certificate authority (PEM) for https addresses. Default: those of the system.",
+        Kind.PATH, None,
+    ),
+    _as_for_nodes("insecure", "Allow http:// for addresses that are not loopback."),
+    _as_for_nodes("name", "Name of this worker. Default: the name of this host, with a random suffix if --ephemeral."),
+    _as_for_nodes(
+        "data_dir",
+        "Directory for the key and the outputs of this worker. Default: ./peercron-data/<name>. "
+        "With --ephemeral, the worker creates a temporary directory in it, by default in $TMPDIR.",
+    ),
+    Field(
+        "ephemeral", "",
+        "Keep no data, and leave the cluster at the stop. Set it on workers that will not come back. "
+        "Each start needs the token.",
+        Kind.SWITCH, default=False,
+    ),
+    _as_for_nodes(
+        "stop_wait",
+        "How long a worker that is told to stop waits for its runs, before it ends them. It gets no new runs "
+        "meanwhile. A second SIGTERM or Ctrl-C ends the wait. Default: 1s, or 20s with --ephemeral.",
+    ),
+    *map(_as_for_nodes, ("dc", "tags")),
+    _as_for_nodes("import", "Python module whose Job classes this worker runs; repeatable. It defines no jobs."),
+    *map(_as_for_nodes, ("import_env", "runs_max", "lost_after_max")),
+    _as_for_nodes("output_max", "Maximum total size of the outputs of this worker's runs. Default: 256MiB."),
+    _as_for_nodes(
+        "proxy",
+        "Forward proxy for HTTP jobs, such as http://proxy:3128. With env, HTTPS_PROXY and HTTP_PROXY name it. "
+        "Connections to voters are direct. Default: no proxy.",
+    ),
+    _as_for_nodes(
+        "guardian_socket",
+        "Socket at which systemd starts a guardian in a unit of its own, so that jobs outlive a restart of the "
+        "worker's unit.",
+    ),
+    *map(_as_for_nodes, ("log_format", "log_level")),
+)  # fmt: skip
 #: A longer number is truncated to this many digits, because `int` refuses very long strings. The truncated number is
 #: still too large for every setting, so it is rejected later.
 NUMBER_DIGITS_MAX = 18
@@ -269,15 +328,17 @@ class Value:
     label: str
 
 
-def gather(flags: Mapping[str, object], environ: Mapping[str, str]) -> tuple[dict[str, Value], list[Problem]]:
+def gather(
+    flags: Mapping[str, object], environ: Mapping[str, str], fields: tuple[Field, ...] = FIELDS
+) -> tuple[dict[str, Value], list[Problem]]:
     """Return the value of every setting, and the problems found. An invalid value is replaced by the default.
 
     A flag overrides the environment, and the environment overrides the file.
     """
     problems: list[Problem] = []
-    path, in_file = _config_file(flags, environ, problems)
+    path, in_file = _config_file(flags, environ, [spec.key for spec in fields], problems)
     values = {}
-    for spec in FIELDS:
+    for spec in fields:
         values[spec.key] = Value(spec.default, "default", spec.flag)
         for raw, origin, label in _candidates(spec, flags, environ, in_file, path):
             try:
@@ -302,7 +363,7 @@ def _candidates(
 
 
 def _config_file(
-    flags: Mapping[str, object], environ: Mapping[str, str], problems: list[Problem]
+    flags: Mapping[str, object], environ: Mapping[str, str], known: list[str], problems: list[Problem]
 ) -> tuple[str, dict[str, object]]:
     given = flags.get("config") or environ.get(CONFIG_VARIABLE)
     if not given:
@@ -322,7 +383,6 @@ def _config_file(
     except ValueError as error:
         problems.append(Problem(path, f"not valid TOML: {error}{cure(text, str(error))}"))
         return path, {}
-    known = [spec.key for spec in FIELDS]
     problems += [Problem(f"{path}: {key}", f"unknown key{nearest(key, known)}") for key in table if key not in known]
     return path, table
 
@@ -406,7 +466,7 @@ def misspelt_variables(environ: Mapping[str, str]) -> list[str]:
     Other unknown variables are ignored. Clients and jobs use PEERCRON_* variables too, and Kubernetes and Docker create
     some from the name of a service.
     """
-    known = [spec.variable for spec in FIELDS]
+    known = [spec.variable for spec in (*FIELDS, *WORKER_FIELDS)]
     names = (name for name in environ if name.startswith("PEERCRON_") and not _is_of_service(name, environ))
     near = {name: get_close_matches(name, known, n=1, cutoff=0.9) for name in names}
     return [

@@ -204,8 +204,93 @@ def load(
     return _SettingsReader(values, problems, local, towards, own).settings(environ)
 
 
-class _SettingsReader:
-    """Converts the raw values to `Settings`, and collects problems and warnings."""
+class ValueReader:
+    """Checks the raw values that nodes and workers share, and collects problems and warnings."""
+
+    def __init__(self, values: Mapping[str, Value], problems: list[Problem]) -> None:
+        self.values = values
+        self.problems = problems
+        self.warnings: list[SettingsWarning] = []
+
+    def get(self, key: str) -> Any:
+        return self.values[key].value
+
+    def wrong(self, key: str, message: str) -> None:
+        self.problems.append(Problem(self.values[key].label, message))
+
+    def warn(self, code: str, text: str) -> None:
+        self.warnings.append(SettingsWarning(code, text))
+
+    def problems_with(self, key: str) -> bool:
+        return any(problem.path == self.values[key].label for problem in self.problems)
+
+    def imports(self) -> tuple[str, ...]:
+        modules: tuple[str, ...] = self.get("import")
+        for module in modules:
+            if not all(part.isidentifier() for part in module.split(".")):
+                self.wrong("import", f"{module!r} is not the name of a Python module; example: acme.jobs")
+        return modules
+
+    def duration_ms(self, name: str, lowest_ms: int) -> int:
+        """Read a setting whose value is a duration. Returns 0 if the value is empty or not a duration."""
+        text = self.get(name)
+        try:
+            found_ms = parse_duration_ms(text) if text else 0
+        except ValueError as error:
+            self.wrong(name, str(error))
+            return 0
+        if text and found_ms < lowest_ms:
+            self.wrong(name, f"must be at least {format_duration(lowest_ms)}")
+        return found_ms
+
+    def size(self, name: str, lowest: int) -> int:
+        """Read a setting whose value is a size. Returns the number of bytes, or 0 if the value is not a size."""
+        try:
+            size = parse_size(self.get(name))
+        except ValueError as error:
+            self.wrong(name, str(error))
+            return 0
+        if size < lowest:
+            self.wrong(name, f"must be at least {format_size(lowest)}")
+        return size
+
+    def proxy(self, environ: Mapping[str, str]) -> ForwardProxy:
+        try:
+            proxy = read_proxy(self.get("proxy"), environ)
+        except ValueError as error:
+            self.wrong("proxy", str(error))
+            return ForwardProxy()
+        if self.get("proxy") and not proxy.urls:
+            self.warn("no_proxy_variable", "--proxy env has no effect, because HTTPS_PROXY and HTTP_PROXY are not set")
+        return proxy
+
+    def runs_max(self) -> int:
+        number: int = self.get("runs_max")
+        if not NODE_RUNS_MAX_MIN <= number <= NODE_RUNS_MAX_MAX:
+            advice = "; to give this node no runs: --role witness, or `peercron member drain`" if number == 0 else ""
+            self.wrong("runs_max", f"must be from {NODE_RUNS_MAX_MIN} to {NODE_RUNS_MAX_MAX}, not {number}{advice}")
+        return number
+
+    def existing(self, key: str) -> Path | None:
+        path: Path | None = self.get(key)
+        try:
+            if path is not None and not path.is_file():
+                self.wrong(key, f"there is no file {path}")
+        except OSError as error:  # for example a folder that this user cannot enter
+            self.wrong(key, f"cannot read {path}: {error.strerror}")
+        return path
+
+    def checked_name(self, name: str) -> str:
+        if name and not NAME_PATTERN.fullmatch(name):
+            self.wrong(
+                "name",
+                f"{name!r}: must have at most 128 letters, digits, '.', '-' or '_', and start with a letter or digit",
+            )
+        return name
+
+
+class _SettingsReader(ValueReader):
+    """Converts the raw values to `Settings`."""
 
     def __init__(
         self,
@@ -215,12 +300,10 @@ class _SettingsReader:
         towards: Callable[[str], str],
         own: Callable[[str], str],
     ) -> None:
-        self.values = values
-        self.problems = problems
+        super().__init__(values, problems)
         self.local = local
         self.towards = towards
         self.own = own
-        self.warnings: list[SettingsWarning] = []
 
     def settings(self, environ: Mapping[str, str]) -> Settings:
         peers, join = self.peers(), self.join()
@@ -291,15 +374,6 @@ class _SettingsReader:
             **{key: self.get(key) for key in ("log_format", "log_level")},
         )
 
-    def get(self, key: str) -> Any:
-        return self.values[key].value
-
-    def wrong(self, key: str, message: str) -> None:
-        self.problems.append(Problem(self.values[key].label, message))
-
-    def warn(self, code: str, text: str) -> None:
-        self.warnings.append(SettingsWarning(code, text))
-
     def peers(self) -> tuple[str, ...]:
         if not self.get("peers") and not self.get("join"):
             self.wrong(
@@ -368,12 +442,7 @@ class _SettingsReader:
 
     def name(self, peers: tuple[str, ...], join: tuple[str, ...], self_address: str) -> str:
         defaults = peer_names(tuple(dict.fromkeys((*peers, *join, self_address)))) if self_address else {}
-        name: str = self.get("name") or defaults.get(self_address, "")
-        if name and not NAME_PATTERN.fullmatch(name):
-            self.wrong(
-                "name",
-                f"{name!r}: must have at most 128 letters, digits, '.', '-' or '_', and start with a letter or digit",
-            )
+        name = self.checked_name(self.get("name") or defaults.get(self_address, ""))
         others = {n: peer for peer, n in defaults.items() if peer != self_address}
         if self_address in peers and name in others:
             self.wrong("name", f"{name!r} is already the name of the peer {others[name]}")
@@ -435,22 +504,12 @@ class _SettingsReader:
             self.warn("readable_secret", f"every user of this host can read {path}; run: chmod o= {path}")
         return secret
 
-    def problems_with(self, key: str) -> bool:
-        return any(problem.path == self.values[key].label for problem in self.problems)
-
     def tls(self) -> tuple[Path | None, Path | None, Path | None]:
         cert, key, ca = (self.existing(f"tls_{part}") for part in ("cert", "key", "ca"))
         for has, lacks in (("cert", "key"), ("key", "cert"), ("ca", "cert")):
             if self.get(f"tls_{has}") and not self.get(f"tls_{lacks}"):
                 self.wrong(f"tls_{has}", f"requires --tls-{lacks}")
         return cert, key, ca
-
-    def imports(self) -> tuple[str, ...]:
-        modules: tuple[str, ...] = self.get("import")
-        for module in modules:
-            if not all(part.isidentifier() for part in module.split(".")):
-                self.wrong("import", f"{module!r} is not the name of a Python module; example: acme.jobs")
-        return modules
 
     def remove_dead_after_ms(self) -> int | None:
         text = self.get("remove_dead_after")
@@ -465,29 +524,6 @@ class _SettingsReader:
                 f"{text} is shorter than a restart; must be at least {REMOVE_DEAD_AFTER_MS_MIN // 1000}s",
             )
         return after_ms
-
-    def duration_ms(self, name: str, lowest_ms: int) -> int:
-        """Read a setting whose value is a duration. Returns 0 if the value is empty or not a duration."""
-        text = self.get(name)
-        try:
-            found_ms = parse_duration_ms(text) if text else 0
-        except ValueError as error:
-            self.wrong(name, str(error))
-            return 0
-        if text and found_ms < lowest_ms:
-            self.wrong(name, f"must be at least {format_duration(lowest_ms)}")
-        return found_ms
-
-    def size(self, name: str, lowest: int) -> int:
-        """Read a setting whose value is a size. Returns the number of bytes, or 0 if the value is not a size."""
-        try:
-            size = parse_size(self.get(name))
-        except ValueError as error:
-            self.wrong(name, str(error))
-            return 0
-        if size < lowest:
-            self.wrong(name, f"must be at least {format_size(lowest)}")
-        return size
 
     def smtp(self) -> str:
         text: str = self.get("smtp")
@@ -519,16 +555,6 @@ class _SettingsReader:
             self.wrong("dashboard_url", f"must be a URL of at most {DASHBOARD_URL_LENGTH_MAX} characters {form}")
         return text
 
-    def proxy(self, environ: Mapping[str, str]) -> ForwardProxy:
-        try:
-            proxy = read_proxy(self.get("proxy"), environ)
-        except ValueError as error:
-            self.wrong("proxy", str(error))
-            return ForwardProxy()
-        if self.get("proxy") and not proxy.urls:
-            self.warn("no_proxy_variable", "--proxy env has no effect, because HTTPS_PROXY and HTTP_PROXY are not set")
-        return proxy
-
     def sign_in(self, secret: bytes | None) -> ProxySignIn:
         sign_in = read_sign_in(self.get, self.wrong)
         has_others = self.get("join") or max(len(self.get("peers")), self.get("expect")) > 1
@@ -543,19 +569,3 @@ class _SettingsReader:
         if number and self.get("join"):
             self.wrong("expect", "--expect starts a new cluster, --join joins a running one: give only one of them")
         return number
-
-    def runs_max(self) -> int:
-        number: int = self.get("runs_max")
-        if not NODE_RUNS_MAX_MIN <= number <= NODE_RUNS_MAX_MAX:
-            advice = "; to give this node no runs: --role witness, or `peercron member drain`" if number == 0 else ""
-            self.wrong("runs_max", f"must be from {NODE_RUNS_MAX_MIN} to {NODE_RUNS_MAX_MAX}, not {number}{advice}")
-        return number
-
-    def existing(self, key: str) -> Path | None:
-        path: Path | None = self.get(key)
-        try:
-            if path is not None and not path.is_file():
-                self.wrong(key, f"there is no file {path}")
-        except OSError as error:  # for example a folder that this user cannot enter
-            self.wrong(key, f"cannot read {path}: {error.strerror}")
-        return path

@@ -25,7 +25,7 @@ from peercron.daemon.disconnect_when_killed import free_memory_last
 from peercron.daemon.long_turns import LongTurnLog
 from peercron.daemon.loopback_hostname import listen_for_members
 from peercron.daemon.python_gc import GcTuning, gc_paused
-from peercron.daemon.signals import SignalHandlers
+from peercron.daemon.signals import Signals
 from peercron.daemon.systemd import SystemdReporter, report_loading
 from peercron.errors import (
     ConfigError,
@@ -64,7 +64,6 @@ log = logging.getLogger(__name__)
 
 Result = TypeVar("Result")
 
-STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 #: Exit codes, see `run_node`.
 USAGE: Final = 2
 FAILED: Final = 1
@@ -86,26 +85,6 @@ FOUNDING_S: Final = 30.0
 #: With --expect, a founder exits if no leader is elected within this time after its start. At its next start it looks
 #: up the founders in DNS again, because some of them may have been replaced.
 FIRST_LEADER_S: Final = 60.0
-
-
-class Signals(NamedTuple):
-    """Events that are set when this process receives a signal."""
-
-    stopping: asyncio.Event
-    #: Set by SIGHUP.
-    reloading: asyncio.Event
-    #: Set by the second SIGTERM or SIGINT.
-    hurrying: asyncio.Event
-    #: Set by SIGUSR2, together with `stopping`, unless the node is stopping already.
-    restarting: asyncio.Event
-
-    def stop(self) -> None:
-        (self.hurrying if self.stopping.is_set() else self.stopping).set()
-
-    def restart(self) -> None:
-        if not self.stopping.is_set():
-            self.restarting.set()
-            self.stopping.set()
 
 
 class RunningNode(NamedTuple):
@@ -131,12 +110,8 @@ async def run_node(settings: Settings) -> int:
     2: the settings are wrong, the cluster rejected the node, or its data directory is damaged or cannot be used. A
     service manager should not start the node again.
     """
-    received = Signals(
-        stopping=asyncio.Event(), reloading=asyncio.Event(), hurrying=asyncio.Event(), restarting=asyncio.Event()
-    )
-    # SIGHUP comes from `systemctl reload`, or from a closed terminal. The signal must not end the node.
-    handlers = dict.fromkeys(STOP_SIGNALS, received.stop) | {signal.SIGHUP: received.reloading.set}
-    signals = SignalHandlers(handlers | {signal.SIGUSR2: received.restart})
+    received = Signals.unset()
+    signals = received.handle()
     raise_soft_limit()
     set_time_slice(SHORT_NS)
     for warning in settings.warnings:

@@ -6,6 +6,7 @@ import asyncio
 import signal
 import socket
 from collections.abc import Callable, Mapping
+from typing import NamedTuple
 
 
 class SignalHandlers:
@@ -40,3 +41,32 @@ class SignalHandlers:
         self._loop.remove_reader(self._receiver)
         self._receiver.close()
         self._sender.close()
+
+
+class Signals(NamedTuple):
+    """Events that are set when this process receives a signal."""
+
+    stopping: asyncio.Event
+    #: Set by SIGHUP.
+    reloading: asyncio.Event
+    #: Set by the second SIGTERM or SIGINT.
+    hurrying: asyncio.Event
+    #: Set by SIGUSR2, together with `stopping`, unless the node is stopping already.
+    restarting: asyncio.Event
+
+    @classmethod
+    def unset(cls) -> Signals:
+        return cls(asyncio.Event(), asyncio.Event(), asyncio.Event(), asyncio.Event())
+
+    def handle(self) -> SignalHandlers:
+        """Set the events when the signals arrive. SIGHUP comes from `systemctl reload`, or from a closed terminal."""
+        handlers = dict.fromkeys((signal.SIGTERM, signal.SIGINT), self.stop)
+        return SignalHandlers(handlers | {signal.SIGHUP: self.reloading.set, signal.SIGUSR2: self.restart})
+
+    def stop(self) -> None:
+        (self.hurrying if self.stopping.is_set() else self.stopping).set()
+
+    def restart(self) -> None:
+        if not self.stopping.is_set():
+            self.restarting.set()
+            self.stopping.set()

@@ -8,9 +8,10 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from peercron.node import NodeApi
+if TYPE_CHECKING:  # a worker must not load the node's modules
+    from peercron.node import NodeApi
 
 #: Pause between two checks whether the node is ready, and the maximum number of checks. After that, the node is
 #: reported as started anyway, because `systemctl start` waits for this report.
@@ -83,7 +84,7 @@ class SystemdReporter:
         # Count the checks instead of using a timeout. The event loop is blocked while the node reads its log, and a
         # timeout could expire meanwhile.
         for _ in range(READY_CHECKS_MAX):
-            if self.api is not None and all(passed for _, passed, _ in self.api.ready()):
+            if self._is_ready():
                 break
             await asyncio.sleep(READY_CHECK_S)
         notify(f"READY=1\nSTATUS={self._status()}")
@@ -92,6 +93,9 @@ class SystemdReporter:
             sign_of_life = "WATCHDOG=1\n" if self.api is None or self.api.alive() else ""
             notify(f"{sign_of_life}STATUS={self._status()}")
             await asyncio.sleep(every_s or STATUS_S)
+
+    def _is_ready(self) -> bool:
+        return self.api is not None and all(passed for _, passed, _ in self.api.ready())
 
     def _status(self) -> str:
         if self.api is None:

@@ -16,6 +16,7 @@ from typing import Any, TextIO
 
 from peercron.clock import Clock, SystemClock
 from peercron.config.settings import Settings
+from peercron.config.worker_settings import WorkerSettings
 from peercron.telemetry.recent_warnings import PROBLEMS, extra_fields
 from peercron.text.control_characters import printable
 from peercron.units import format_instant
@@ -100,7 +101,7 @@ class RepeatFilter(logging.Filter):
         return True
 
 
-def configure(settings: Settings, stream: TextIO | None = None, clock: Clock | None = None) -> None:
+def configure(settings: Settings | WorkerSettings, stream: TextIO | None = None, clock: Clock | None = None) -> None:
     """Send all logs of this process to `stream` (default: stderr) in the format of the settings."""
     handler = logging.StreamHandler(stream or sys.stderr)
     handler.setFormatter(

@@ -101,7 +101,8 @@ def _union(options: tuple[Any, ...]) -> Decode:
 
 
 def _one_of(kinds: list[Any]) -> Decode:
-    return lambda data: strict_decoder(type(data) if type(data) in kinds else kinds[0])(data)
+    by_kind = {kind: strict_decoder(kind) for kind in kinds}
+    return lambda data: by_kind.get(type(data), by_kind[kinds[0]])(data)
 
 
 def _tagged(rows: list[Any]) -> Decode:

@@ -1,0 +1,91 @@
+"""Runs one worker as a process: signals, systemd, exit codes, and graceful shutdown."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import sys
+
+from peercron.config.worker_settings import TOKEN_VARIABLE, WorkerSettings
+from peercron.daemon.signals import Signals
+from peercron.daemon.systemd import SystemdReporter
+from peercron.errors import ConfigError, DataDirError, PeercronError, Refused
+from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
+from peercron.host.open_files_limit import raise_soft_limit
+from peercron.text.control_characters import printable
+from peercron.worker.worker import Worker
+
+log = logging.getLogger(__name__)
+
+
+class _WorkerReporter(SystemdReporter):
+    """Tells systemd about a worker. It counts as started as soon as its guardian runs, even without its cluster."""
+
+    worker: Worker | None = None
+
+    def _is_ready(self) -> bool:
+        return self.worker is not None
+
+    def _status(self) -> str:
+        if self.worker is None:
+            return "is starting"
+        session = self.worker.session
+        return f"worker {self.worker.settings.name}, {' '.join(session.problem.split()) or f'voter {session.url}'}"
+
+
+async def run_worker(settings: WorkerSettings) -> int:
+    """Run one worker until SIGTERM, SIGINT or SIGUSR2, and return the exit code.
+
+    0: the worker stopped normally.
+    1: a service manager should start it again. The disk is full, the guardian did not start, a newer release wrote the
+    data directory, or another process still runs with a copy of that directory.
+    2: it should not. The settings or the data directory cannot be used, or the cluster refuses the worker.
+    """
+    # The guardian inherits this environment, and a job can refer to any of its variables.
+    for name in (TOKEN_VARIABLE, "PEERCRON_TOKEN_FILE"):
+        os.environ.pop(name, None)
+    received = Signals.unset()
+    signals, reporter = received.handle(), _WorkerReporter()
+    raise_soft_limit()
+    set_time_slice(SHORT_NS)
+    for warning in settings.warnings:
+        log.warning("settings", extra={"reason": warning.text})
+    reporter.start()
+    try:
+        worker = Worker(settings)
+        await worker.start()
+        reporter.worker = worker
+        await _run(worker, received, reporter)
+    except (PeercronError, OSError) as error:
+        return _exit(error)
+    finally:
+        reporter.stop()
+        signals.ignore()
+    return 0 if worker.error is None else _exit(worker.error)
+
+
+async def _run(worker: Worker, received: Signals, reporter: SystemdReporter) -> None:
+    log.info("worker_started", extra={"id": worker.id})
+    reloads = asyncio.create_task(_reload_modules(worker, received.reloading))
+    ends = [asyncio.create_task(event.wait()) for event in (received.stopping, worker.ended)]
+    await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+    for task in (reloads, *ends):
+        task.cancel()
+    worker.hurry = received.hurrying
+    reporter.stop(worker.settings.stop_wait_ms / 1000)
+    log.info("worker_stopping")
+    await worker.stop(restart=received.restarting.is_set())
+
+
+async def _reload_modules(worker: Worker, reloading: asyncio.Event) -> None:
+    while worker.settings.imports:
+        await reloading.wait()
+        reloading.clear()
+        await worker.import_modules(again=True)
+
+
+def _exit(error: PeercronError | OSError) -> int:
+    """Print the error for the user and return the exit code."""
+    sys.stderr.writelines(f"peercron: {printable(line)}\n" for line in str(error).splitlines())
+    return 2 if isinstance(error, ConfigError | DataDirError | Refused) and not isinstance(error, OSError) else 1

@@ -1,0 +1,1 @@
+"""A worker: a host that runs jobs, and holds neither a vote nor the log. `wire.worker_messages` has its protocol."""

@@ -1,0 +1,80 @@
+"""A worker's dependencies on its machine: clock, randomness, disk, network, processes. A simulator replaces them."""
+
+from __future__ import annotations
+
+import random
+import secrets
+import shutil
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from peercron.clock import Clock, SystemClock
+from peercron.config.worker_settings import WorkerSettings
+from peercron.errors import DataDirError
+from peercron.execution import guardian_unit
+from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
+from peercron.execution.interfaces import AttemptResult, ExecutionConfig, Executor
+from peercron.execution.supervisor import Supervisor
+from peercron.host.locked_directory import LockedDirectory
+from peercron.worker.connections import Connector
+from peercron.worker.websockets import WebSocketConnector
+
+OnStarted = Callable[[str, int, int], None]
+OnFinished = Callable[[AttemptResult], None]
+
+
+class TemporaryDirectory(LockedDirectory):
+    """The data directory of an ephemeral worker. It is created in `parent`, and deleted by `close`."""
+
+    def __init__(self, parent: Path) -> None:
+        try:
+            parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            path = tempfile.mkdtemp(prefix="peercron-worker-", dir=parent)
+        except OSError as error:
+            raise DataDirError(f"{parent} cannot be used: {error.strerror}; give another --data-dir") from error
+        super().__init__(Path(path))
+
+    def close(self) -> None:
+        super().close()
+        shutil.rmtree(self.path, ignore_errors=True)
+
+
+class WorkerDependencies:
+    """The real dependencies of a worker on this machine. `rng` chooses waits and the order of voters."""
+
+    def __init__(
+        self, settings: WorkerSettings, *, clock: Clock | None = None, rng: random.Random | None = None
+    ) -> None:
+        self.settings = settings
+        self.clock: Final = clock or SystemClock()
+        self.rng: Final = rng or random.Random()
+
+    def data_dir(self) -> LockedDirectory:
+        """Open and lock the data directory. Raises DataDirError if it cannot be used."""
+        return (TemporaryDirectory if self.settings.ephemeral else LockedDirectory)(self.settings.data_dir)
+
+    def random_hex(self, size: int) -> str:
+        """Return this many bytes that nobody can guess, as text."""
+        return secrets.token_hex(size)
+
+    def connector(self) -> Connector:
+        return WebSocketConnector(self.settings)
+
+    def executor(self, data_dir: Path, on_started: OnStarted, on_finished: OnFinished) -> Executor:
+        """Return the supervisor, which runs this worker's attempts."""
+        settings = self.settings
+        config = ExecutionConfig(
+            data_dir,
+            settings.name,
+            modules=settings.imports,
+            import_env=settings.import_env,
+            ca=settings.cacert,
+            running_max=min(settings.runs_max + RUNNING_MAX, RUNNING_MAX_MAX),
+            output_bytes_max=settings.output_bytes_max,
+            guardian_socket=settings.guardian_socket,
+            guardian_outlives_node=not settings.has_parent and not settings.ephemeral,
+            proxy=settings.proxy,
+        )
+        return Supervisor(guardian_unit.checked(config), self.clock, on_started, on_finished)

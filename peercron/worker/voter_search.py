@@ -1,0 +1,142 @@
+"""Finds a voter that welcomes the worker, and decides when asking again is useless."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from peercron.clock import Clock
+from peercron.errors import Expelled, Refused
+from peercron.wire import worker_messages as wire
+from peercron.worker.connections import ConnectFailed, Connection, Connector
+from peercron.worker.lease import FAILOVER_SHARE, QUICK_CONNECT_SHARE
+from peercron.worker.voter_addresses import VoterAddresses
+
+log = logging.getLogger(__name__)
+
+#: Timeout for a connection, and then for the answer to `Hello`, as shares of the lease.
+CONNECT_SHARE: Final = 5 / 15
+WELCOME_SHARE: Final = 5 / 15
+#: The longest pause between two addresses in the first round. Later rounds are slower, because the whole cluster has a
+#: problem then, and each try costs a voter a TLS handshake.
+FIRST_ROUND_PAUSE_SHARE: Final = 0.25 / 15
+#: If another process renews this worker's last session for this many leases, the data directory is a copy.
+COPY_AFTER_LEASES: Final = 2
+#: The same problem with one address is logged once in this time.
+LOG_EVERY_S: Final = 60.0
+
+
+class Found(NamedTuple):
+    """The result of a search. After `Expired` the connection is closed."""
+
+    url: str
+    connection: Connection
+    answer: wire.Welcome | wire.Expired
+
+
+class VoterSearch:
+    """Tries the addresses of the cluster in turn. `hello` returns the first message of a connection."""
+
+    def __init__(
+        self,
+        connector: Connector,
+        addresses: VoterAddresses,
+        hello: Callable[[], wire.Hello],
+        clock: Clock,
+        rng: random.Random,
+    ) -> None:
+        self._connector, self._addresses, self._hello = connector, addresses, hello
+        self._clock, self._rng = clock, rng
+        self._was_welcomed = False
+        #: The Raft term in which another process was seen to hold the last session, and when that was first seen.
+        self._in_use: tuple[int, float] | None = None
+        #: URL -> its last logged problem, and when it was logged.
+        self._logged: dict[str, tuple[str, float]] = {}
+        #: The newest reason why a voter does not serve this worker.
+        self.problem = ""
+
+    async def find(self, lease_s: float, failed: str, is_needless: Callable[[], bool]) -> Found | None:
+        """Return the first answer about the session, or None once `is_needless`. `failed` is the URL that was in use.
+
+        Raises:
+            Refused: the cluster will not take this worker, or a new worker has a wrong token or certificate authority.
+            Expelled: another process runs with a copy of the data directory.
+        """
+        is_first_round = True
+        while True:
+            hopeless = ""
+            for url in self._addresses.to_try(failed):
+                if is_needless():
+                    return None
+                connect_s = lease_s * (QUICK_CONNECT_SHARE if is_first_round and failed else CONNECT_SHARE)
+                try:
+                    return await self._ask(url, connect_s, lease_s)
+                except ConnectFailed as error:
+                    self.note(url, str(error))
+                    hopeless = self.problem if error.needs_operator else hopeless
+                longest_s = lease_s * (FIRST_ROUND_PAUSE_SHARE if is_first_round else FAILOVER_SHARE)
+                await asyncio.sleep(self._rng.uniform(longest_s / 3, longest_s))
+            if hopeless and not self._hello().cluster:
+                raise Refused("cannot_join", f"cannot join the cluster: {hopeless}")
+            is_first_round = False
+
+    def check(self, url: str, rejected: wire.Rejected, lease_s: float) -> None:
+        """Raise an error if the worker must exit because of this message; see `find`."""
+        # A worker that is at work does not give up because one address leads to a cluster with other settings.
+        is_certain = not self._was_welcomed or rejected.code in (wire.UNAUTHORIZED, wire.REMOVED)
+        if not rejected.retry and is_certain and rejected.code != wire.OTHER_CLUSTER:
+            raise Refused(rejected.code, f"{url} refuses this worker: {rejected.reason}")
+        if rejected.code != wire.SESSION_IN_USE:
+            return
+        now_s = self._clock.monotonic()
+        if self._in_use is None or self._in_use[0] != rejected.term:
+            self._in_use = rejected.term, now_s
+        elif now_s - self._in_use[1] > COPY_AFTER_LEASES * lease_s:
+            raise Expelled(
+                "another worker runs with a copy of this data directory; stop one of them, "
+                "or give this one an empty --data-dir and another --name"
+            )
+
+    def note(self, url: str, reason: str) -> None:
+        """Log why a voter does not serve this worker."""
+        self.problem, now_s = f"{url}: {reason}", self._clock.monotonic()
+        last = self._logged.get(url)
+        if last is None or last[0] != reason or now_s - last[1] >= LOG_EVERY_S:
+            self._logged[url] = reason, now_s
+            log.warning("voter_unavailable", extra={"url": url, "reason": reason})
+
+    async def _ask(self, url: str, connect_s: float, lease_s: float) -> Found:
+        try:
+            async with asyncio.timeout(connect_s):
+                connection = await self._connector.connect(url)
+        except TimeoutError:
+            raise ConnectFailed(f"no connection within {connect_s:g} s") from None
+        answer = None
+        try:
+            answer = await self._greet(connection, lease_s * WELCOME_SHARE)
+        finally:
+            if not isinstance(answer, wire.Welcome):
+                connection.close()
+        if isinstance(answer, wire.Rejected):
+            self.check(url, answer, lease_s)
+            raise ConnectFailed(answer.reason)
+        if isinstance(answer, wire.Welcome):
+            self._was_welcomed, self._in_use, self._logged, self.problem = True, None, {}, ""
+        return Found(url, connection, answer)
+
+    async def _greet(self, connection: Connection, timeout_s: float) -> wire.Welcome | wire.Expired | wire.Rejected:
+        connection.send(wire.pack(self._hello()))
+        try:
+            async with asyncio.timeout(timeout_s):
+                while (data := await connection.receive()) is not None:
+                    answer = wire.unpack_from_voter(data)
+                    if isinstance(answer, wire.Welcome | wire.Expired | wire.Rejected):
+                        return answer
+        except TimeoutError:
+            raise ConnectFailed(f"no answer within {timeout_s:g} s") from None
+        except wire.MalformedMessage as error:
+            raise ConnectFailed(f"its answer is unreadable: {error}") from None
+        raise ConnectFailed("it has closed the connection without an answer")

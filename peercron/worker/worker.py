@@ -1,0 +1,263 @@
+"""A worker in this process: builds its parts, and starts and stops them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from peercron.config.worker_settings import WorkerSettings
+from peercron.core.commands.members import ExpireSession, StopSession
+from peercron.core.feature_level import LEVEL
+from peercron.core.model.members import MemberInfo
+from peercron.errors import ConfigError, PeercronError, Problem, ProposalError
+from peercron.execution.interfaces import AttemptResult
+from peercron.reconciler.reconciler import Reconciler
+from peercron.version import __version__
+from peercron.wire import worker_messages as wire
+from peercron.worker.identity import IdentityFile
+from peercron.worker.injected_dependencies import WorkerDependencies
+from peercron.worker.received_assignments import ReceivedAssignments
+from peercron.worker.session import WorkerSession
+from peercron.worker.voter_addresses import VoterAddresses
+
+log = logging.getLogger(__name__)
+
+#: How often a worker with attempts checks whether one needs a report or a larger `lost_after`. An idle one does not.
+CHECK_EVERY_S: Final = 0.25
+#: How often a stopping worker checks whether it can take its next step.
+POLL_S: Final = 0.05
+#: How long a stopping worker waits until its session is marked. After that, it goes on and repeats the request.
+MARK_S: Final = 1.0
+#: The longest time between TERM and KILL for the attempts of a stopping worker, and how much longer it waits for them.
+GRACE_S: Final = 5.0
+KILL_WAIT_S: Final = 5.0
+#: Timeout for the last reports, and then for the end of the session. It allows for a change of the voter.
+LEAVE_S: Final = 5.0
+
+NEEDS_TOKEN: Final = (
+    "required until this worker has joined its cluster; create a token with "
+    "`peercron token create NAME --scope worker --group GROUP --out FILE`"
+)
+
+
+class Worker:
+    """A worker. Call `start`, wait for your own signal or for `ended`, and call `stop`.
+
+    The worker is also the owner of its session (`worker.session.SessionOwner`).
+
+    Args:
+        settings: the worker's settings.
+        dependencies: clock, disk, network and processes. Default: those of this machine.
+
+    Raises:
+        ConfigError: a worker that has not joined a cluster has no token.
+        DataDirError: the data directory cannot be used.
+        TooOld: a newer version wrote the data directory.
+    """
+
+    def __init__(self, settings: WorkerSettings, dependencies: WorkerDependencies | None = None) -> None:
+        dependencies = dependencies or WorkerDependencies(settings)
+        self.settings, clock = settings, dependencies.clock
+        self._data_dir = dependencies.data_dir()
+        try:
+            self._file = IdentityFile(self._data_dir, settings.name, dependencies.random_hex)
+            if not self._file.identity.cluster and not settings.read_token():
+                raise ConfigError([Problem("--token-file", NEEDS_TOKEN)])
+            self._file.next_session()
+            self.supervisor = dependencies.executor(self._data_dir.path, self._attempt_started, self._attempt_finished)
+        except BaseException:
+            self._data_dir.close()
+            raise
+        self.id = self._file.identity.id
+        self._info = self._describe()
+        self._connector = dependencies.connector()
+        self._addresses = VoterAddresses(settings.addresses, dependencies.rng, insecure=settings.insecure)
+        self.session = WorkerSession(self, self._file, self._connector, self._addresses, clock, dependencies.rng)
+        self._assignments = ReceivedAssignments(clock)
+        self._reconciler = Reconciler(
+            node_id=self.id,
+            source=self._assignments,
+            clock=clock,
+            submit=self.session.reports.submit,
+            supervisor=self.supervisor,
+            lost_after_max_ms=settings.lost_after_max_ms,
+        )
+        #: Set when the worker has its first lease.
+        self.ready = asyncio.Event()
+        #: Set when the worker needs no further session. If `stop` is not the cause, `error` says why it must stop.
+        self.ended = asyncio.Event()
+        self.error: PeercronError | None = None
+        #: Set this to end the wait of `stop` for the running attempts.
+        self.hurry = asyncio.Event()
+        self._tasks: list[asyncio.Task[None]] = []
+        self._check: asyncio.Handle | None = None
+        self._is_check_due = self._is_closed = False
+
+    async def start(self) -> None:
+        """Wait until each attempt of earlier starts is adopted or dead, then connect in the background.
+
+        Raises the errors of `Supervisor.start`. The worker is closed then.
+        """
+        try:
+            await self.supervisor.start()
+        except BaseException:
+            self._data_dir.close()
+            raise
+        self._reconciler.inherit()
+        self._tasks.append(asyncio.create_task(self._keep_session()))
+        if self.settings.imports:
+            self._tasks.append(asyncio.create_task(self.import_modules()))
+
+    async def import_modules(self, *, again: bool = False) -> None:
+        """Import the modules of --import for later attempts, and log their problems. A worker defines no jobs."""
+        for each in await self.supervisor.scan(renew_workers=again):
+            if each.document is None:
+                more = {"traceback": each.traceback} if each.traceback else {}
+                log.error("import_failed", extra={"module_name": each.module, "reason": each.problem} | more)
+
+    async def stop(self, *, restart: bool = False) -> None:
+        """Take no new runs, wait for the attempts, end them and the session, and close all.
+
+        `restart`: leave the attempts that have a `lost_after` to the guardian, for the next process of this worker.
+        """
+        restart = restart and self.error is None and not self.settings.ephemeral
+        self._reconciler.stopping = True
+        self._tasks.append(asyncio.create_task(self._keep_marked()))
+        await self._wait(lambda: self._assignments.is_stopping or not self.session.may_be_open, MARK_S)
+        if restart:
+            await self._reconciler.prepare_restart()
+        are_left = self.supervisor.ends_with_node if restart else lambda: bool(self.supervisor.running)
+        await self._wait(lambda: self.hurry.is_set() or not are_left(), self.settings.stop_wait_ms / 1000)
+        try:
+            async with asyncio.timeout(GRACE_S + KILL_WAIT_S):
+                await (self.supervisor.detach if restart else self.supervisor.close)(GRACE_S)
+        except TimeoutError:
+            log.exception("attempts_not_ended")  # the session must expire, so that their runs move only after the lease
+        else:
+            await self._leave()
+        await self._close()
+
+    # `WorkerSession` calls these methods. The protocol `SessionOwner` describes them.
+
+    def hello(self, state_index: int) -> wire.Hello:
+        own = self._file.identity
+        held = self._reconciler.held
+        return wire.Hello(self._info, own.key, own.session, state_index, own.cluster, held, self.settings.ephemeral)
+
+    def lease_extended(self, stop_at_s: float, kill_at_s: float, renew_s: float) -> None:
+        self.supervisor.set_lease(stop_at_s, kill_at_s)
+        self._reconciler.extend_lease(stop_at_s, renew_s)
+        self.ready.set()
+        if self._assignments:
+            self._check_soon()
+
+    def received(self, message: wire.Assigned | wire.Spec | wire.Checks | wire.ReadOutput) -> None:
+        match message:
+            case wire.Assigned():
+                self._assignments.replace_all(message)
+                self._check_soon()
+            case wire.Spec():
+                self._assignments.add_spec(message, self.supervisor.running)
+                self._check_soon()
+            case wire.Checks() | wire.ReadOutput():
+                log.debug("message_ignored", extra={"kind": type(message).__name__})
+
+    async def session_lost(self) -> None:
+        self._assignments.end_session()
+        if not self.session.is_last:
+            await self.supervisor.end_unextended("this worker's session has ended")
+
+    # The supervisor calls these methods.
+
+    def _attempt_started(self, run_id: str, token: int, started_ms: int) -> None:
+        self._reconciler.started(run_id, token, started_ms)
+
+    def _attempt_finished(self, result: AttemptResult) -> None:
+        self._reconciler.finished(result)
+
+    def _describe(self) -> MemberInfo:
+        settings = self.settings
+        return MemberInfo(
+            self.id,
+            settings.name,
+            address="",
+            http="",
+            dc=settings.dc,
+            tags=settings.tags,
+            version=__version__,
+            level=LEVEL,
+            runs_max=settings.runs_max,
+            place=self._data_dir.place(),
+            machine=self._data_dir.machine(),
+        )
+
+    async def _keep_session(self) -> None:
+        try:
+            await self.session.run()
+        except PeercronError as error:
+            self.error = error
+        except Exception as error:
+            log.critical("task_failed", exc_info=True)
+            self.error = PeercronError(f"internal error: {error!r}")
+        finally:
+            self.ended.set()
+
+    def _check_soon(self) -> None:
+        """Reconcile once for all messages of this turn of the event loop."""
+        if not self._is_check_due and not self._is_closed:
+            if self._check is not None:
+                self._check.cancel()
+            self._is_check_due, self._check = True, asyncio.get_running_loop().call_soon(self._reconcile)
+
+    def _reconcile(self) -> None:
+        self._is_check_due, self._check = False, None
+        urls = self._addresses.for_runs(self.session.url)
+        self._assignments.variables = {"PEERCRON_URL": urls[0], "PEERCRON_ADDR": ",".join(urls)}
+        self._reconciler.after_turn(self._file.identity.session, always=True)
+        if self._assignments or self._reconciler.held:
+            self._check = asyncio.get_running_loop().call_later(CHECK_EVERY_S, self._reconcile)
+
+    async def _keep_marked(self) -> None:
+        """Mark the session as stopping, and each later one too."""
+        while True:
+            if self._assignments.newest is not None and not self._assignments.is_stopping:
+                with suppress(ProposalError):
+                    await self.session.reports.submit(StopSession(self.id, self._file.identity.session), LEAVE_S)
+            await asyncio.sleep(POLL_S)
+
+    async def _wait(self, is_done: Callable[[], bool], seconds: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while not is_done() and not self.ended.is_set():  # noqa: ASYNC110 - these conditions have no event
+                    await asyncio.sleep(POLL_S)
+
+    async def _leave(self) -> None:
+        """Deliver the last reports, and end the session, so that the cluster need not wait for its expiry."""
+        if self.ended.is_set() or not self.session.may_be_open:
+            return
+        await self._reconciler.settle(LEAVE_S)
+        self.session.is_last = True
+        command = ExpireSession(self.id, self._file.identity.session)
+        try:
+            async with asyncio.timeout(LEAVE_S):
+                while not self.ended.is_set():
+                    with suppress(ProposalError):
+                        await self.session.reports.submit(command, LEAVE_S)
+                        return
+                    await asyncio.sleep(POLL_S)
+        except TimeoutError:
+            log.info("session_not_ended", extra={"reason": self.session.problem or "the cluster gave no verdict"})
+
+    async def _close(self) -> None:
+        self._is_closed = True
+        if self._check is not None:
+            self._check.cancel()
+        self._reconciler.close()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._connector.close()
+        self._data_dir.close()
