@@ -178,17 +178,19 @@ async def test_only_a_member_hands_over_and_reports_before_it_closes_its_parts(e
     node.settings.timers.kill_ms, node.membership.own.expelled = 1, expelled
     handing_over = ("sessions.mark_stopping", "leadership.hand_over", "_wait_for_attempts")
     reporting = ("_reconciler.settle", "slices.settle", "sessions.leave")
-    for name in (*handing_over, *reporting, "supervisor.close", "_health.close", "driver.close", "history.close"):
+    closing = ("supervisor.close", "_health.close", "driver.close", "history.close")
+    for name in ("workers.stop_serving", *handing_over, *reporting, *closing):
         attrgetter(name)(node).side_effect = AsyncMock()
     await Node.stop(node)
     called = [name for name, _, _ in node.mock_calls if "__" not in name]
     first = ["_proposer.give_up", "leadership.stop"] if expelled else handing_over
     assert called == [
+        "workers.stop_serving",
         *first,
         "supervisor.close",
         *(() if expelled else reporting),
         *("planner.stop", "proposals.close", "_reconciler.close", "_health.close", "slices.close", "membership.close"),
-        *("_leader_requests.close", "leases.close", "sessions.close", "driver.close", "history.close"),
+        *("_leader_requests.close", "leases.close", "sessions.close", "workers.close", "driver.close", "history.close"),
         "_data_dir.close",
     ]
 
@@ -199,7 +201,7 @@ async def test_a_restarting_node_ends_its_session_only_after_its_unextended_atte
     node.settings.timers.kill_ms, node.membership.own.expelled = 1, ""
     steps = ("sessions.mark_stopping", "_reconciler.prepare_restart", "supervisor.detach", "sessions.leave")
     others = ("leadership.hand_over", "_wait_for_attempts", "_reconciler.settle", "slices.settle")
-    for name in (*steps, *others, "_health.close", "driver.close", "history.close"):
+    for name in (*steps, *others, "workers.stop_serving", "_health.close", "driver.close", "history.close"):
         attrgetter(name)(node).side_effect = AsyncMock(side_effect=error if name == "supervisor.detach" else None)
     await Node.stop(node, restart=True)
     assert [name for name, _, _ in node.mock_calls if name in steps] == list(steps[:-1] if error else steps)
