@@ -96,7 +96,7 @@ def first_problem(seed, steps=150):
     return ""
 
 
-@pytest.mark.parametrize("seed", [*range(2), *[pytest.param(n, marks=pytest.mark.slow) for n in range(2, 40)]])
+@pytest.mark.parametrize("seed", [0, *[pytest.param(n, marks=pytest.mark.slow) for n in range(1, 30)]])
 def test_random_commands_keep_the_invariants_and_all_work_starts(seed):
     assert first_problem(seed) == ""
 

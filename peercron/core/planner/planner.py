@@ -402,7 +402,9 @@ class Planner:
     def _ready_ms(self, run_id: str) -> int:
         """Return when the run may be placed or, if its shards already wait at a barrier, when the barrier times out."""
         run = self._state.runs[run_id]
-        return (run.not_before_ms if run_id in self._state.unplaced else run.barrier_by_ms) or AT_ONCE
+        # Counted shards start in the order of their numbers. So thousands of them do not delay other runs either.
+        at_once = AT_ONCE + (run.shard if run.parent in self._state.shard_counts else 0)
+        return (run.not_before_ms if run_id in self._state.unplaced else run.barrier_by_ms) or at_once
 
     def _settle_fire(self, command: Fire, rest_ms: int, verdict: Verdict | None) -> None:
         if self._firing.get(command.job_uid) != command:

@@ -117,10 +117,7 @@ def test_every_table_is_either_restored_or_kept() -> None:
     replicated = {f.name for f in fields(ClusterState) if not f.metadata.get("transient")}
     assert set(taken()) | KEPT == replicated
     assert set(taken()) == {
-        "worker_queues",
-        "awaited_workers",
-        "shard_counts",
-        "shard_tokens",
+        *("worker_queues", "awaited_workers", "shard_counts", "shard_tokens"),
         *("jobs", "job_uids", "cursors", "runs", "live_runs", "ended_runs", "run_count", "recent_runs", "ledger"),
         *("deleted_jobs", "live_attempts", "unplaced", "keys", "key_count"),
         *("leases", "client_leases", "slices", "slices_through", "listening"),
