@@ -8,6 +8,8 @@ MEMBERS_MAX = 32
 WORKERS_MAX = 2_048
 #: A run goes to the best of this many workers that have room for it.
 WORKERS_COMPARED = 32
+#: For this many `where` filters of a group, each member remembers which workers match.
+FILTERS_KEPT_PER_GROUP = 256
 #: Maximum number of groups in a job's `workers`.
 GROUPS_PER_JOB_MAX = 16
 #: Shortest and longest lease of a worker's session.

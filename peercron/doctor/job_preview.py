@@ -27,6 +27,7 @@ from peercron.core.model.triggers import (
 )
 from peercron.core.placement.eligibility import is_candidate
 from peercron.core.queries.misfire_and_overlap import window_ms
+from peercron.core.queries.workers import each_node_for, worker_index, worker_named
 from peercron.core.schedule.calendars import next_included_slot, schedule_of
 from peercron.core.schedule.gaps import longest_gap
 from peercron.core.schedule.in_words import likely_mistake, schedule_in_words
@@ -128,7 +129,7 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
     if isinstance(task, CommandTask) and (note := note_on_remote_work(task.shell or task.argv)):
         yield f"{'shell' if task.shell else 'command'}: {note}"
     yield from notes_on_secrets(task)
-    yield from _notes_on_nodes(state, definition)
+    yield from (_notes_on_workers if definition.workers else _notes_on_nodes)(state, definition)
     if definition.pool and definition.pool not in state.pools:
         pool = definition.pool
         yield f"pool: {pool} does not exist, so runs wait; create it: peercron pool set {pool} SIZE"
@@ -136,6 +137,7 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
 
 def _notes_on_rolling(definition: Definition) -> Iterator[str]:
     rolls = definition.concurrency.per_job or definition.order or definition.max_failures is not None
+    rolls = rolls or bool(definition.workers)
     if definition.mode is Mode.PARALLEL and rolls and not definition.timeout_ms:
         yield "timeout: without one, a shard that hangs on one node can hold up the other nodes and later slots; set it"
 
@@ -211,7 +213,33 @@ def _notes_on_nodes(state: ClusterState, definition: Definition) -> Iterator[str
     if not names:
         return
     unknown = [name for name in dict.fromkeys((*definition.nodes, *definition.order)) if name not in names]
-    if unknown:
+    if worker := next(filter(None, [worker_named(state, name) for name in unknown]), None):
+        yield f'nodes: {worker.info.name} is a worker, so it runs the job only with workers = ["{worker.group}"]'
+    elif unknown:
         yield f"nodes: this cluster has no node {', '.join(unknown)}; it has {', '.join(sorted(names))}"
     elif definition.where and not any(is_candidate(state, definition, member) for member in state.members.values()):
         yield "where: no node of this cluster matches, so the job cannot run"
+
+
+def _notes_on_workers(state: ClusterState, definition: Definition) -> Iterator[str]:
+    """Yield a note if a group has no worker, if a named worker is not in the groups, or if none matches `where`."""
+    if not state.members:
+        return
+    empty = [group for group in definition.workers if group not in worker_index(state).groups]
+    if empty:
+        waits = ", so runs wait" if len(empty) == len(definition.workers) else ""
+        yield (
+            f"workers: no worker has joined {', '.join(empty)}{waits}; `peercron worker` joins with a token from "
+            f"`peercron token create NAME --scope worker --group {empty[0]}`"
+        )
+        return
+    named = dict.fromkeys((*definition.nodes, *definition.order))
+    unknown = [
+        name for name in named if (found := worker_named(state, name)) is None or found.group not in definition.workers
+    ]
+    if unknown:
+        yield f"nodes: there is no worker {', '.join(unknown)} in {', '.join(definition.workers)}"
+    elif definition.where and not any(
+        is_candidate(state, definition, each) for each in each_node_for(state, definition)
+    ):
+        yield f"where: no worker of {', '.join(definition.workers)} matches, so the job cannot run"

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import cast
 
@@ -72,7 +73,7 @@ class LocalCluster:
     Args:
         jobs: the job classes. Their attributes define the jobs, as in a real cluster.
         start: the initial time.
-        nodes: names of the nodes.
+        nodes: names of the nodes. They also stand in for the workers of jobs with `workers`.
     """
 
     def __init__(self, *jobs: AnyJob, start: datetime = START, nodes: Sequence[str] = ("n1",)) -> None:
@@ -339,7 +340,7 @@ class LocalCluster:
         spec = read_job(class_loader.job_keys(kind) | {"class": target})
         if self._classes.setdefault(target, kind) is not kind:
             raise ValueError(f"two classes are called {kind.__name__}: rename one of them")
-        self._do(PutJob(spec.definition, paused=spec.paused))
+        self._do(PutJob(replace(spec.definition, workers=()), paused=spec.paused))
 
     def do(self, command: Command) -> Done:
         """Apply a command that comes from a job or a test. Raises Refused if the cluster refuses it."""

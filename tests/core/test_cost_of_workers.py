@@ -89,6 +89,8 @@ def one_run(**keys):
         put(leader.state, trigger=ManualTrigger(), workers=("web",), **keys)
         leader.do()
         command = PutItem("default", "q", b"1") if "queue" in keys else RunJob("default/job")
+        leader.do(command)  # the first run of a job may examine all workers, to learn which of them match `where`
+        leader.finish()
         return lambda: (leader.do(command), leader.finish())
 
     return prepare
@@ -134,6 +136,7 @@ WINDOW = {"concurrency": Concurrency(per_job=10), "max_failures": MaxFailures(5)
 CASES = {
     "single": one_run(),
     "nodes": one_run(nodes=("h0001", "h0007")),
+    "where": one_run(where="name == 'h0007'"),
     "turns": one_run(mode=Mode.TURNS, nodes=("h0001", "h0007")),
     "standby": one_run(mode=Mode.STANDBY, nodes=("h0001", "h0007")),
     "queue item": one_run(queue="default/q", concurrency=Concurrency(per_node=1)),

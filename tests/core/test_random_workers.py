@@ -15,8 +15,9 @@ from peercron.core.planner.blocked_shards import BlockedShards
 from peercron.core.planner.planner import Planner
 from peercron.core.planner.workers import WorkerPlanner
 from peercron.core.reconciler.assignments import assignments
-from tests.core.builders import NOW, internal_error
-from tests.core.invariants import History
+from tests.core.apply.test_snapshot_restore import restored
+from tests.core.builders import NOW, internal_error, place
+from tests.core.invariants import History, violations
 from tests.core.progress import overlooked
 from tests.core.random_workers import some_command_with_workers
 from tests.core.worker_builders import with_workers
@@ -99,6 +100,19 @@ def first_problem(seed, steps=150):
 @pytest.mark.parametrize("seed", [0, *[pytest.param(n, marks=pytest.mark.slow) for n in range(1, 30)]])
 def test_random_commands_keep_the_invariants_and_all_work_starts(seed):
     assert first_problem(seed) == ""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(30))
+def test_a_snapshot_with_live_work_goes_on_with_other_workers(seed):
+    dice, old = Random(seed), with_workers("p", "q", "r", runs_max=1)
+    for _ in range(100):
+        apply(old, some_command_with_workers(dice, old), NOW)
+    state = restored(as_from_snapshot(old), with_workers("q", "u", runs_max=1))
+    assert violations(state) == []
+    place(state)
+    assert violations(state) == []
+    assert [problem for problem in overlooked(state, NOW) if problem.startswith("PlaceRun")] == []
 
 
 @pytest.mark.slow

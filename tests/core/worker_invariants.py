@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.expressions.node_filter import matches
 from peercron.core.limits import REMOVED_WORKERS_KEPT, WORKERS_MAX
 from peercron.core.model.runs import RunState
 from peercron.core.queries.capacity import room_on
@@ -37,6 +38,10 @@ def _index(state: ClusterState) -> Iterator[str]:
     fresh = index_all(state)
     if (index.by_name, index.groups, index.available) != (fresh.by_name, fresh.groups, fresh.available):
         yield f"`worker_index` is {index} instead of {fresh}"
+    for group, known in index.matching.items():
+        for where, ids in known.items():
+            if ids != [each for each in fresh.groups[group] if matches(where, state.workers[each].info)]:
+                yield f"`matching` has {ids} for {where}"
     listed = {each for ids in index.with_room.values() for each in ids}
     found = {each for ids in fresh.available.values() for each in ids if room_on(state, each)}
     if (listed ^ found) - index.unchecked.keys():

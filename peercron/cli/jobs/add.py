@@ -234,6 +234,7 @@ def _definition(name: str, words: tuple[str, ...], given: dict[str, Any]) -> dic
     misfire = {"policy": given.pop("misfire"), "window": given.pop("misfire_window")}
     codes = {key: given.pop(f"{key}_codes") for key in ("success", "retry", "no_retry")}
     given |= {"retry": _given(retry), "misfire": _given(misfire), "exit_codes": _given(codes)}
+    given["workers"] = tuple([group.strip() for text in given["workers"] for group in text.split(",")])
     given["schedule"] = "; ".join(given["schedule"])
     table |= {key: list(value) if isinstance(value, tuple) else value for key, value in _given(given).items()}
     table |= {"after": [each.strip() for each in given["after"].split(",")]} if given["after"] else {}

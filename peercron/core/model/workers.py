@@ -44,6 +44,8 @@ class WorkerIndex:
     #: `queries.workers.with_room`, which first checks the workers in `unchecked`.
     with_room: dict[str, list[str]] = field(default_factory=dict)
     unchecked: dict[str, None] = field(default_factory=dict)
+    #: Group -> recently used `where` filter -> sorted ids of the workers that match it; see `queries.workers.matching`.
+    matching: dict[str, dict[str, list[str]]] = field(default_factory=dict)
 
 
 def queue_of_group(group: str) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import chain, islice
+from itertools import islice
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import WORKERS_COMPARED
@@ -12,8 +12,9 @@ from peercron.core.model.members import Member
 from peercron.core.model.runs import Run
 from peercron.core.placement.eligibility import ineligibility
 from peercron.core.placement.missing_job_classes import lacks, refused
+from peercron.core.queries.capacity import room_on
 from peercron.core.queries.retries import hash_below
-from peercron.core.queries.workers import with_room, worker_index
+from peercron.core.queries.workers import matching, with_room, worker_index
 
 
 def takes_any_worker(definition: Definition) -> bool:
@@ -37,7 +38,8 @@ def some_workers(state: ClusterState, definition: Definition, run: Run) -> list[
     def is_preferred(worker: Member) -> bool:
         return not (worker.suspect or lacks(state, run.definition or definition, worker) or refused(run, worker))
 
-    found = list(islice(filter(is_preferred, eligible(with_room(state))), WORKERS_COMPARED))
+    free = (each for each in eligible(with_room(state)) if room_on(state, each.info.id))
+    found = list(islice(filter(is_preferred, free), WORKERS_COMPARED))
     if not found:
         others = []
         for worker in eligible(available):
@@ -47,15 +49,24 @@ def some_workers(state: ClusterState, definition: Definition, run: Run) -> list[
             others.append(worker)
         found = found or others
     last = state.workers.get(run.attempts[-1].member) if run.attempts else None  # for `retry.on = "same_node"`
-    is_missing = last is not None and all(each is not last for each in found)
-    return list(chain(found, [last] if last and is_missing and not ineligibility(state, definition, last) else []))
+    if last is not None and last not in found and not ineligibility(state, definition, last):
+        found.append(last)
+    return found
 
 
 def ring(
     state: ClusterState, table: Mapping[str, Sequence[str]], definition: Definition, seed: str
 ) -> Iterator[Member]:
-    """Yield the workers that the table lists for the job's groups, from a position that depends only on the seed."""
+    """Yield the workers that the table lists for the job's groups, from a position that depends only on the seed.
+
+    If fewer workers of a group match the job's `where`, yield these instead. So the caller must check each worker.
+    """
     lists = [table.get(group, ()) for group in definition.workers]
+    if where := definition.where:
+        lists = [
+            min(ids, matching(state, group, where), key=len)
+            for group, ids in zip(definition.workers, lists, strict=True)
+        ]
     total = sum(map(len, lists))
     first = hash_below(seed, total) if total else 0
     for step in range(total):

@@ -7,6 +7,7 @@ pool. The numbers of live attempts are not replicated, because each member can c
 from __future__ import annotations
 
 from collections.abc import Iterator
+from operator import indexOf
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_RUNS_MAX, NODE_UNSTARTED_MAX
@@ -200,4 +201,4 @@ def _pool_key(name: str) -> str:
 
 def _ahead(state: ClusterState, name: str, run_id: str) -> int:
     queue = state.pool_lines.get(name, {})
-    return list(queue).index(run_id) if run_id in queue else len(queue)
+    return indexOf(queue, run_id) if run_id in queue else len(queue)

@@ -6,6 +6,8 @@ from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.expressions.node_filter import matches
+from peercron.core.limits import FILTERS_KEPT_PER_GROUP
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.workers import Worker, WorkerIndex
@@ -61,6 +63,29 @@ def with_room(state: ClusterState) -> Mapping[str, Sequence[str]]:
             insort(index.with_room.setdefault(worker.group, []), worker_id)
     index.unchecked.clear()
     return index.with_room
+
+
+def matching(state: ClusterState, group: str, where: str) -> Sequence[str]:
+    """Return the sorted ids of the group's workers that match the filter, online or not."""
+    index = worker_index(state)
+    if group not in index.groups:
+        return ()
+    known = index.matching.setdefault(group, {})
+    if where not in known:
+        if len(known) >= FILTERS_KEPT_PER_GROUP:
+            del known[next(iter(known))]
+        known[where] = [each for each in index.groups[group] if matches(where, state.workers[each].info)]
+    return known[where]
+
+
+def match_again(index: WorkerIndex, worker: Worker, *, exists: bool) -> None:
+    """Update the results of `matching`, after the worker has joined, gone, or described itself differently."""
+    if worker.group not in index.groups:
+        index.matching.pop(worker.group, None)
+    for where, ids in index.matching.get(worker.group, {}).items():
+        at = bisect_left(ids, worker.info.id)
+        is_listed = ids[at : at + 1] == [worker.info.id]
+        ids[at : at + is_listed] = [worker.info.id] if exists and matches(where, worker.info) else []
 
 
 def gets_work(state: ClusterState, worker: Worker) -> bool:

@@ -8,7 +8,7 @@ from peercron.core.apply.health_results import drop_results_about
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.workers import Worker
-from peercron.core.queries.workers import add_to_index, remove_from_index, worker_named
+from peercron.core.queries.workers import add_to_index, match_again, remove_from_index, worker_named
 
 
 def store(state: ClusterState, worker: Worker) -> None:
@@ -19,6 +19,8 @@ def store(state: ClusterState, worker: Worker) -> None:
         if before is not None:
             remove_from_index(state.worker_index, before)
         add_to_index(state, state.worker_index, worker)
+        if before is None or before.info != worker.info:
+            match_again(state.worker_index, worker, exists=True)
     state.touch_worker(worker.info.id)
     state.touch_group(worker.group)
 
@@ -44,6 +46,7 @@ def forget_if_gone(state: ClusterState, worker_id: str) -> None:
     del state.workers[worker_id]
     if state.worker_index is not None:
         remove_from_index(state.worker_index, worker)
+        match_again(state.worker_index, worker, exists=False)
     drop_results_about(state, worker_id)
     for table in (state.drained, state.wellness, state.lacking):
         table.pop(worker_id, None)
