@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
@@ -23,14 +23,19 @@ from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.packed_runs import has_outcome, unpack_entry
 from peercron.core.queries.runs import find_run
+from peercron.core.queries.workers import workers_of
 from peercron.core.views.disconnected_attempts import confirm_down_advice, earliest_move_ms
+from peercron.core.views.history import nodes_in_words
+from peercron.core.views.name_lists import first_names
+from peercron.core.views.shard_lines import SHARDS_TOLD_MAX, counts_line, failed_count, group_lines
+from peercron.core.views.shard_summaries import ERROR_CHARS_MAX, last_unindented_line, shard_rows, shard_summary
+from peercron.core.views.workers import missed_workers
 from peercron.text.control_characters import printable
 from peercron.text.credentials import without_run_tokens
 from peercron.units import counted, format_duration, span
 
 #: A message quotes at most this many lines of the output of a failed run.
 OUTPUT_LINES: Final = 20
-ERROR_CHARS_MAX: Final = 200
 #: A message lists at most this many runs that may still be alive on a lost node.
 DISCONNECTED_MAX: Final = 20
 _OF_FLOWS: Final = frozenset({ProblemKind.FLOW, ProblemKind.FLOW_LATE, ProblemKind.UNFINISHED})
@@ -93,6 +98,7 @@ def details_of(state: ClusterState, context: Context, notice: Notice, timezone: 
     """Return the details of a notice. Times are given in `timezone`, slots in the zone of their job."""
     problem = notice.problem
     since, reason = local_time(problem.since_ms, timezone), f": {sentence(problem.reason)}" * bool(problem.reason)
+    reason *= problem.kind is not ProblemKind.WORKERS_LOST  # its number has changed since
     if notice.kind in OVER:
         lasted = span(notice.at_ms - problem.since_ms)
         return Details((f"the problem lasted {lasted}, from {since} to {local_time(notice.at_ms, timezone)}{reason}",))
@@ -100,31 +106,31 @@ def details_of(state: ClusterState, context: Context, notice: Notice, timezone: 
     run, row = _run_and_row(state, context, problem.run_id)
     success_ms = _last_success_ms(state, job, problem) if job is not None else 0
     timing = _timing(state, context.now_ms or state.now_ms, problem, run, row, success_ms)
+    if problem.kind is ProblemKind.WORKERS_LOST:
+        lines = (f"since {since}", *_lost_worker_lines(state, problem.subject))
+        more, url = f"more: peercron worker list --group {problem.subject} --state lost", context.link("cluster")
+        return Details(lines, closing=(more, *([url] if url else [])), url=url)
     ago = f" ({span(notice.at_ms - problem.since_ms)} ago)" * (notice.at_ms - problem.since_ms >= 60_000)
     facts = [f"since {since}{ago}{reason}", *([timing.line] if timing else [])]
     facts += _run_lines(state, problem, run, row, timezone) if row is not None else ()
     facts += _lost_node_lines(state, context, problem, timezone) if problem.kind is ProblemKind.NODE_LOST else ()
     final = run.final_attempt if run is not None else None
     tail = without_run_tokens(final.output_tail if final is not None else row.last_line if row is not None else "")
+    if run is not None and _is_large(run):  # the output of one shard would hide what the others say
+        final, tail, row = None, "", row and replace(row, nodes="")
     output = tuple([printable(line, keep="\t") for line in tail.rstrip().splitlines()[-OUTPUT_LINES:]])
     has_failed = row is not None and row.outcome == RunState.FAILED
     command, url = _read_on(context, problem, row)
     closing = [f"last success: {local_time(success_ms, timezone)}"] if success_ms else []
     closing += [f"more: {command}", *([url] if url else [])]
-    node = name_of(state, final.member) if final is not None else row.nodes if row is not None else ""
+    node = name_of(state, final.member) if final is not None else nodes_in_words(row, ",") if row is not None else ""
     node = problem.subject if problem.kind in OF_NODES else node
     return Details(tuple(facts), timing, error_line(tail) if has_failed else "", output, tuple(closing), url, node)
 
 
 def error_line(output: str) -> str:
-    r"""Return the last line that is not indented, because the frames of a stack trace are. If all are, the last one.
-
-    >>> error_line("start\njava.io.IOException: disk full\n\tat Main.run(Main.java:7)\n\n")
-    'java.io.IOException: disk full'
-    """
-    lines = [line for line in reversed(output.splitlines()) if line.strip()]
-    found = next((line for line in lines if not line[0].isspace()), lines[0] if lines else "")
-    return clipped(printable(found.strip(), keep="\t"), ERROR_CHARS_MAX)
+    """Return the line of an output that tells most about a failure, as printable text."""
+    return clipped(printable(last_unindented_line(output), keep="\t"), ERROR_CHARS_MAX)
 
 
 def clipped(text: str, chars_max: int) -> str:
@@ -170,7 +176,7 @@ def _timing_of_run(state: ClusterState, now_ms: int, run: Run | None, row: Histo
     if run is not None and run.state is RunState.QUEUED:
         return Timing(now_ms - run.created_ms, f"the run has waited for {span(now_ms - run.created_ms)}")
     # The timeout limits each attempt, not the run.
-    final = run.final_attempt if run is not None else None
+    final = run.final_attempt if run is not None and not _is_large(run) else None
     started_ms = final.started_ms if final is not None else row.started_ms
     if started_ms is None:
         return None
@@ -195,14 +201,29 @@ def _run_lines(state: ClusterState, problem: Problem, run: Run | None, row: Hist
     if run is not None and run.state is RunState.QUEUED and run.reason and problem.kind is not ProblemKind.STALLED:
         yield f"it waits: {sentence(run.reason)}"
     code = f", exit code {row.exit_code}" if row.exit_code is not None else ""
-    if run is not None and (final := run.final_attempt) is not None:
+    if run is not None and _is_large(run):
+        yield from _shard_lines(state, run)
+    elif run is not None and (final := run.final_attempt) is not None:
         # `final` is not always the last attempt: a run with shards can fail although its last attempt succeeded.
         tries = run.tries
         which = "the last" if final is tries[-1] else "one of them"
         count = "1 attempt," if len(tries) == 1 else f"{len(tries)} attempts, {which}"
         yield f"{count} on {name_of(state, final.member)}{code}"
     elif row.attempts:
-        yield f"{counted(row.attempts, 'attempt')}, on {row.nodes}{code}"
+        yield f"{counted(row.attempts, 'attempt')}, on {nodes_in_words(row, ',')}{code}"
+
+
+def _is_large(run: Run) -> bool:
+    return run.shards > SHARDS_TOLD_MAX and not run.parent
+
+
+def _shard_lines(state: ClusterState, run: Run) -> Iterator[str]:
+    summary = shard_summary(state, run, shard_rows(state, run), without_run_tokens)
+    yield f"shards {counts_line(summary)}"
+    for label, cause, names in group_lines(summary):
+        yield printable(without_run_tokens(f"  {label}: {cause}" + (f" ({names})" if names else "")))
+    if run.finished_ms is not None and failed_count(summary):
+        yield f"to repeat only these: peercron run retry {run.id} --failed"
 
 
 def _live_steps(state: ClusterState, flow_id: str) -> Iterator[str]:
@@ -231,6 +252,16 @@ def _lost_node_lines(state: ClusterState, context: Context, problem: Problem, ti
         yield f"  {short_name(run.job_key)}, run {run.id}: moves at {moves} at the earliest"
     if len(alive) > DISCONNECTED_MAX:
         yield f"  and {len(alive) - DISCONNECTED_MAX} more"
+
+
+def _lost_worker_lines(state: ClusterState, group: str) -> Iterator[str]:
+    """Yield which workers of a group are lost when the message is written, and where runs may still be alive."""
+    lost, total = missed_workers(state, group), sum(not each.removed for each in workers_of(state, (group,)))
+    if lost:
+        yield f"{len(lost)} of {counted(total, 'worker')} lost now: {first_names([each.info.name for each in lost])}"
+    if cut_off := [each.info.name for each in lost if disconnected_on(state, each.info.id)]:
+        yield f"runs may still be alive on {first_names(cut_off)}"
+        yield "for each host that is off, run `peercron worker confirm-down NAME`"
 
 
 def _fate(state: ClusterState, context: Context, run_id: str) -> str:

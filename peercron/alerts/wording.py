@@ -39,6 +39,7 @@ _WORDS: Final = {
     ProblemKind.STALLED: _Words("is stalled", "slots without a success"),
     ProblemKind.FLAPPING: _Words("is flapping", "flapping"),
     ProblemKind.NODE_LOST: _Words("is lost", "its loss"),
+    ProblemKind.WORKERS_LOST: _Words("has lost workers", "lost workers", "has its workers back"),
     ProblemKind.CLOCK: _Words("has a clock that differs from the others", "its clock"),
     ProblemKind.DISK: _Words("has a disk problem", "its disk"),
     ProblemKind.CERTIFICATE: _Words("has a problem with its TLS certificate", "its TLS certificate"),
@@ -53,6 +54,8 @@ def thing_of(kind: ProblemKind) -> str:
     """Return the sort of subject that has problems of this kind."""
     if kind is ProblemKind.DEAD_LETTERS:
         return "queue"
+    if kind is ProblemKind.WORKERS_LOST:
+        return "group"
     return "job" if kind in OF_JOBS else "node" if kind in OF_NODES else "cluster"
 
 

@@ -5,6 +5,7 @@ from typing import Final, Literal, NotRequired, TypedDict
 from peercron.api.endpoint import JSON, TEXT, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
 from peercron.api.field_types import Count, DurationOrSeconds, InputInstant, Instant, JsonObject, Query, ValueOf
 from peercron.api.members import MemberView
+from peercron.api.workers import WorkerSummary
 from peercron.core.model.tokens import Scope
 
 PLAIN: Final = "text/plain"
@@ -15,7 +16,7 @@ class Status(TypedDict):
 
     node: the answering node
     runs_as: the user that the answering node runs as; only root can run jobs as other users
-    healthy: true if there is a leader and all members are healthy
+    healthy: true if there is a leader and all members are healthy; it says nothing about workers
     leader: null if the node knows no leader
     level: feature level that all members support and use
     tzdata: version of the time zone database on the answering node
@@ -26,6 +27,7 @@ class Status(TypedDict):
     paused_until: when this pause ends by itself; missing if it has no end
     notes: problems of the cluster or of the answering node, in sentences for people
     note_codes: a stable name for each of the notes, in the same order
+    workers: counts by group; only in GET /v1/status and /v1/overview; missing if the cluster has no workers
     scopes: what the sender of the request may do; only in GET /v1/status
     """
 
@@ -47,6 +49,7 @@ class Status(TypedDict):
     notes: list[str]
     note_codes: list[str]
     members: list[MemberView]
+    workers: NotRequired[WorkerSummary]
     scopes: NotRequired[list[ValueOf[Scope]]]
 
 

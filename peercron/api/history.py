@@ -9,7 +9,7 @@ from peercron.api.endpoint import Endpoint, Reads
 from peercron.api.field_types import Count, Instant, Key, Query, ValueOf, parsed_by
 from peercron.api.jobs import JOB
 from peercron.api.parameters import OF_JOB, After, Limit, OnlyJob, QueryInstant, instant_ms
-from peercron.config.fields import nearest
+from peercron.api.runs import States
 from peercron.core.model.runs import RunState
 from peercron.core.model.tokens import Scope
 from peercron.units import parse_duration_ms
@@ -27,7 +27,8 @@ class EndedRun(TypedDict):
     reason: why the run is waiting, or the reason for its outcome
     reason_code: stable name of the reason, for programs; empty: it has none
     attempts: number of attempts
-    nodes: nodes that ran the attempts
+    nodes: nodes that ran the attempts; of more than 32, only 32, and those with an unsuccessful attempt first
+    more_nodes: number of the nodes that `nodes` leaves out
     took_ms: from the start of the first attempt to the end of the run, or up to now; null: no start is known
     flow: id of the flow to which it belongs; empty: none
     last_line: the last line of the output, if the run did not succeed
@@ -45,6 +46,7 @@ class EndedRun(TypedDict):
     reason_code: str
     attempts: Count
     nodes: list[str]
+    more_nodes: NotRequired[Count]
     exit_code: int | None
     started_at: Instant | None
     finished_at: Instant | None
@@ -248,21 +250,6 @@ def _since(given: str) -> str:
     return given or SINCE
 
 
-def states_of(given: str) -> frozenset[RunState]:
-    """Return the states in a text like "failed,missed". Raises ValueError if one of them is unknown."""
-    names = [name.strip() for name in given.split(",") if name.strip()]
-    states = [state.value for state in RunState]
-    for name in names:
-        if name not in states:
-            raise ValueError(f"{name!r:.80}: must be one of {', '.join(states)}{nearest(name, states)}")
-    return frozenset(map(RunState, names))
-
-
-def _states(given: str) -> str:
-    states_of(given)
-    return given
-
-
 def searched_text(given: str) -> str:
     """Return the text of a search. Raises ValueError if it is empty, too long, or has several lines."""
     if not 0 < len(given) <= TEXT_LENGTH_MAX or "\n" in given:
@@ -275,20 +262,16 @@ SINCE: Final = "24h"
 Since = Annotated[
     str, Meta(description="an instant, or how long ago it was, like 8h", examples=["8h"]), parsed_by(_since)
 ]
-_States = Annotated[
-    str,
-    Meta(description=f"only these states, separated by commas: {', '.join(RunState)}", examples=["failed,missed"]),
-    parsed_by(_states),
-]
 
 
 class HistoryQuery(Query):
     """Which runs to list.
 
-    node: only runs with an attempt on this node
+    node: only runs with an attempt on this member or worker; a run on more than 32 workers counts for all workers of
+        their groups
     """
 
-    state: _States = ""
+    state: States = ""
     after: After | None = None
     limit: Limit = 100
     job: OnlyJob | None = None

@@ -22,7 +22,7 @@ from peercron.api.field_types import (
     parsed_by,
 )
 from peercron.api.parameters import OF_JOB, After, Limit, OnlyNamespace, OnlyOwner, OnlyTag, QueryInstant
-from peercron.api.runs import RunList, StartedRun
+from peercron.api.runs import NodesWithReason, RunList, StartedRun
 from peercron.core.limits import LEDGER_KEPT_PER_JOB, LIVE_RUNS_PER_JOB_MAX
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import RunState
@@ -270,6 +270,9 @@ class Explanation(TypedDict):
     """Why a job runs or does not run.
 
     why: sentences for people, the most important first
+    nodes: the members; for a job with `workers`, the first 32 workers of its groups
+    workers: for a job with `workers`, all workers of its groups by reason, which is empty for those that may run it;
+        only the 10 most frequent reasons
     heard: the outcomes that this job has received so far from the jobs in its `after`, while it waits for the rest; for
         a job that is a step of a flow, this information is in `why` instead
     """
@@ -277,6 +280,7 @@ class Explanation(TypedDict):
     job: Key
     why: list[str]
     nodes: list[NodeOfJob]
+    workers: NotRequired[list[NodesWithReason]]
     heard: dict[str, ValueOf[RunState]]
 
 

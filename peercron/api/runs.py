@@ -1,10 +1,13 @@
 """Runs: the work for one slot of a job, its attempts, and its outcome."""
 
-from typing import Any, Final, NotRequired, TypedDict, final
+from typing import Annotated, Any, Final, NotRequired, TypedDict, final
+
+from msgspec import Meta
 
 from peercron.api.endpoint import ANYTHING, TEXT, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
-from peercron.api.field_types import Count, Instant, JsonObject, Key, Number, Query, ValueOf
+from peercron.api.field_types import Count, Instant, JsonObject, Key, Number, Query, ValueOf, parsed_by
 from peercron.api.parameters import After, Limit, OnlyJob
+from peercron.config.fields import nearest
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope
@@ -54,6 +57,7 @@ class ShardView(TypedDict):
     n: number of the shard; the first is 0
     reason_code: stable name of the reason, for programs; empty: it has none
     attempt: its last attempt
+    error: the line of its output that tells most about its failure; missing: it has not failed, or no output is kept
     """
 
     id: str
@@ -63,6 +67,67 @@ class ShardView(TypedDict):
     reason: str
     reason_code: str
     attempt: AttemptView | None
+    error: NotRequired[str]
+
+
+class ShardFailures(TypedDict):
+    """Shards that have failed in the same way.
+
+    error: the last line of their output that is not indented, with <node> for the name of each shard's own node; empty:
+        they had no output, or it is not kept
+    nodes: the first of their nodes
+    example: id of the first of these shards
+    """
+
+    state: ValueOf[RunState]
+    reason: str
+    error: str
+    count: Count
+    nodes: list[str]
+    example: str
+
+
+class NodesWithReason(TypedDict):
+    """Nodes to which the same reason applies.
+
+    nodes: the first of them
+    """
+
+    reason: str
+    count: Count
+    nodes: list[str]
+
+
+class ShardSummary(TypedDict):
+    """All shards of a run, counted.
+
+    states: state -> number of shards; states without a shard are missing
+    attempts: number of attempts of all shards
+    disconnected: number of shards with a disconnected attempt
+    failures_allowed: how many shards may fail; null: the job has no `max_failures`, or the run has ended
+    failures: the shards that failed, timed out or were lost; only the 10 largest groups
+    left_out: number of nodes that should have had a shard and got none
+    left_out_reasons: these nodes; only the 10 largest groups
+    """
+
+    total: Count
+    states: dict[str, Count]
+    attempts: Count
+    disconnected: Count
+    failures_allowed: Count | None
+    failures: list[ShardFailures]
+    left_out: Count
+    left_out_reasons: list[NodesWithReason]
+
+
+class ShardList(TypedDict):
+    """Shards of a run, in the order of their numbers.
+
+    next: to get the next page, send this text as `after`; left out on the last page
+    """
+
+    shards: list[ShardView]
+    next: NotRequired[str]
 
 
 class AbsentNode(TypedDict):
@@ -107,8 +172,11 @@ class RunView(TypedDict):
     output_tail: the end of the last attempt's output
     queue: the queue of the item that this run processes or waits for
     parent: the run that this is a shard of
-    shards: one for each node that shares the run
-    absent: nodes that should have had a shard and got none; missing: there is none
+    shards: one for each node that shares the run; of more than 64, only the 64 that most need attention, such as failed
+        ones; GET /v1/runs/{id}/shards lists all
+    shard_summary: counts of all shards, and their failures by error line
+    started_at: for a run with shards, when the first one started; null: none has
+    absent: the first 64 nodes that should have had a shard and got none; missing: there is none
     asked: in mode contend: nodes that have not answered yet whether they can take the run
     barrier_opened_at: for a job with `sync`, when the ready shards were allowed to start; null while they wait
     flow: id of the flow that it belongs to; empty: none
@@ -139,6 +207,8 @@ class RunView(TypedDict):
     parent: NotRequired[str]
     shard: NotRequired[Count]
     shards: NotRequired[list[ShardView]]
+    shard_summary: NotRequired[ShardSummary]
+    started_at: NotRequired[Instant | None]
     absent: NotRequired[list[AbsentNode]]
     asked: NotRequired[list[str]]
     barrier_opened_at: NotRequired[Instant | None]
@@ -215,6 +285,40 @@ class RunsQuery(Query):
     limit: Limit = 100
 
 
+def states_of(given: str) -> frozenset[RunState]:
+    """Return the states in a text like "failed,missed". Raises ValueError if one of them is unknown."""
+    names = [name.strip() for name in given.split(",") if name.strip()]
+    states = [state.value for state in RunState]
+    for name in names:
+        if name not in states:
+            raise ValueError(f"{name!r:.80}: must be one of {', '.join(states)}{nearest(name, states)}")
+    return frozenset(map(RunState, names))
+
+
+def _states(given: str) -> str:
+    states_of(given)
+    return given
+
+
+States = Annotated[
+    str,
+    Meta(description=f"only these states, separated by commas: {', '.join(RunState)}", examples=["failed,missed"]),
+    parsed_by(_states),
+]
+
+
+class ShardsQuery(Query):
+    """Which shards are listed.
+
+    node: only the shards of this member or worker
+    """
+
+    state: States = ""
+    node: Annotated[str, Meta(examples=["n1"])] = ""
+    after: After | None = None
+    limit: Limit = 100
+
+
 class LogQuery(Query):
     """Which part of a run's output is read.
 
@@ -238,6 +342,9 @@ _UNREADABLE: Final = (409,)
 LIST: Final = Endpoint[RunsQuery, RunList]("listRuns", "GET", "/v1/runs", Scope.READ, reads=Reads.BLOCKING)
 GET: Final = Endpoint[NoQuery, RunView](
     "getRun", "GET", _RUN, Scope.READ, reads=Reads.BLOCKING, extra_errors=_UNREADABLE
+)
+LIST_SHARDS: Final = Endpoint[ShardsQuery, ShardList](
+    "listShards", "GET", f"{_RUN}/shards", Scope.READ, reads=Reads.ONCE
 )
 READ_LOG: Final = Endpoint[LogQuery, NotJson](
     "readRunLog",

@@ -22,6 +22,7 @@ LISTS: Final = MappingProxyType(
         "queue": ("/v1/queues", "queues", "name"),
         "lock": ("/v1/locks", "locks", "name"),
         "member": ("/v1/members", "members", "name"),
+        "worker": ("/v1/workers", "workers", "name"),
         "calendar": ("/v1/calendars", "calendars", "name"),
         "pool": ("/v1/pools", "pools", "name"),
         "token": ("/v1/tokens", "tokens", "name"),
@@ -51,7 +52,7 @@ def complete_name(ctx: click.Context, param: click.Parameter, incomplete: str) -
     options = options_of(ctx)
     options.timeout_s, options.stale = TIMEOUT_S, True
     try:
-        rows = options.get(path)[key]
+        rows = options.get(path, **({"name": f"{incomplete}*", "limit": NAMES_MAX} if key == "workers" else {}))[key]
     except Exception:  # noqa: BLE001 an error message would garble the line that the user is typing
         return []
     found = {_short_name(row, field) for row in rows}

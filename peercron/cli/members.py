@@ -9,7 +9,7 @@ import click
 
 from peercron.cli.completion import named
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
-from peercron.cli.output import Column, print_message, print_record, print_rows, short_duration
+from peercron.cli.output import Column, Row, print_message, print_record, print_rows, short_duration
 from peercron.client.request_encoding import checked_name
 from peercron.errors import Refused
 from peercron.units import counted
@@ -38,7 +38,8 @@ def _state(row: MemberView) -> str:
     return ", ".join([state, *(mark for mark, is_set in marks.items() if is_set)])
 
 
-def _running(row: MemberView) -> str:
+def running_text(row: Row) -> str:
+    """Return the number of live attempts of a member, a worker or a group."""
     disconnected = row.get("disconnected")
     return _text(row.get("running")) + (f" ({disconnected} disconnected)" if disconnected else "")
 
@@ -55,7 +56,7 @@ COLUMNS: tuple[Column[MemberView], ...] = (
     Column("BEHIND", lambda row: _text(row.get("behind"))),
     Column("RTT", lambda row: _text(row.get("rtt_ms"), " ms")),
     Column("CLOCK", lambda row: _text(row.get("clock_ms"), " ms", signed=True)),
-    Column("RUNNING", _running),
+    Column("RUNNING", running_text),
     Column("VERSION", lambda row: _text(row.get("version"))),
     Column("LEVEL", lambda row: _text(row.get("level")), wide=True),
 )
@@ -177,12 +178,16 @@ def confirm_down(name: str, yes: bool) -> None:
     from peercron.api.endpoint import NoQuery
 
     options, parameters = options_of(), {"name": checked_name("member", name)}
-    cost = f"if {name} is only cut off, its runs will be alive twice, and their locks will have two holders"
-    confirm(f"{cost}\nis the host of {name} really off?", yes=yes)
+    confirm_host_is_off(name, yes=yes)
     answer = options.call(api.CONFIRM_DOWN, NoQuery(), parameters)
     if not options.for_people:
         print_record(options, answer, (), name="name")
     print_message(options, f"{answer['name']} is confirmed down: {counted(answer['lost'], 'attempt')} lost")
+
+
+def confirm_host_is_off(name: str, *, yes: bool) -> None:
+    cost = f"if {name} is only cut off, its runs will be alive twice, and their locks will have two holders"
+    confirm(f"{cost}\nis the host of {name} really off?", yes=yes)
 
 
 def _change(options: Options, name: str, *, is_drained: bool, wait: bool = False) -> None:

@@ -160,6 +160,14 @@ def print_record(options: Options, row: Row, lines: Sequence[tuple[str, str]], n
                     click.echo(f"{label:<{width}}  {indented}")
 
 
+def wrapped(text: str, indent: int) -> str:
+    """Break a text into lines that fit the terminal beside `indent` columns. Its own line ends are escaped."""
+    import textwrap
+
+    width = max(shutil.get_terminal_size().columns - indent, 3 * NARROWEST)
+    return textwrap.fill(printable(text), width, break_on_hyphens=False, break_long_words=False)
+
+
 def print_table(titles: Sequence[str], rows: Sequence[Sequence[str]], options: Options, whole: str = "") -> None:
     """Print aligned columns, with colors if they are enabled. `whole` is the title of a column that is never cut."""
     TablePrinter(titles, options, whole).print(rows)
@@ -241,7 +249,7 @@ def _print_colored_table(
     console.print(grid)
 
 
-_GOOD = ("succeeded", "leader", "active", "healthy")
+_GOOD = ("succeeded", "leader", "active", "healthy", "online")
 _BAD = (
     "disconnected",
     "failed",
@@ -253,6 +261,7 @@ _BAD = (
     "halted",
     "degraded",
     "no leader",
+    "workers lost",
 )
 _DIM = ("paused", "skipped", "cancelled", "unknown", "–")
 

@@ -24,6 +24,7 @@ SECTIONS = {
             "peercron.cli.run_node:node", "Run a node in the foreground. Short form: peercron --peers …"
         ),
         "member": LazyCommand("peercron.cli.members:member", "Add, remove and drain members; transfer leadership."),
+        "worker": LazyCommand("peercron.cli.workers:worker", "Run a worker; list, drain and remove workers."),
         "reload": LazyCommand(
             "peercron.cli.reload_modules:reload_modules", "Let the nodes import their Python modules again."
         ),
@@ -50,8 +51,8 @@ SECTIONS = {
         "pool": LazyCommand("peercron.cli.pools:pool", "Let several jobs share one limit on concurrent runs."),
     },
     "See what happens": {
-        "status": LazyCommand("peercron.cli.status:status", "Show the leader, the quorum and the members."),
-        "top": LazyCommand("peercron.cli.top:top", "Show runs, queues, locks and events on a live screen."),
+        "status": LazyCommand("peercron.cli.status:status", "Show the leader, the members and the workers."),
+        "top": LazyCommand("peercron.cli.top.command:top", "Show runs, queues, locks and events on a live screen."),
         "report": LazyCommand(
             "peercron.cli.history.activity_report:report", "Show what has happened since last evening."
         ),

@@ -13,6 +13,7 @@ from peercron.cli.errors import FAILED, OK, RUN_STATUS_MAX, WAITED_TOO_LONG
 from peercron.cli.options import Options
 from peercron.cli.output import print_line
 from peercron.cli.route_paths import run_path
+from peercron.cli.run_shards import LABEL_WIDTH, summary_lines, summary_of_large
 from peercron.errors import Unreachable
 
 if TYPE_CHECKING:
@@ -103,7 +104,12 @@ def print_output(options: Options, run_id: str, *, follow: bool = False, attempt
 
 
 def _print_shards(options: Options, run: RunView) -> None:
-    """If several nodes share the run, print the output of each node's shard."""
+    """If several nodes share the run, print the output of each node's shard. Of many shards, print a summary."""
+    if summary := summary_of_large(run):
+        for label, text in summary_lines(run, summary):
+            for n, line in enumerate(text.split("\n")):
+                print_line(f"{'' if n else label:<{LABEL_WIDTH - 2}}  {line}", err=True)
+        return
     for shard in run.get("shards", ()):
         print_line(f"--- {shard['id']}  {shard['node']}", err=True)
         print_output(options, shard["id"])

@@ -22,9 +22,11 @@ from peercron.cli.output import (
     printed_rows,
     short_duration,
     short_name,
+    wrapped,
 )
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_parameters, run_path
+from peercron.cli.run_shards import LABEL_WIDTH, shards, summary_lines, summary_of_large
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -47,6 +49,9 @@ def run() -> None:
     """
 
 
+run.add_command(shards)
+
+
 @run.command("list")
 @click.option("--job", "job_name", metavar="NAME", help="Only runs of this job.")
 @click.option(
@@ -54,6 +59,7 @@ def run() -> None:
     metavar="STATE[,STATE…]",
     help="Only runs in these states, like failed,lost. The states skipped and missed show slots that got no run.",
 )
+@click.option("--node", metavar="NAME", help="Only runs with an attempt on this member or worker.")
 @since_option(
     help="List the runs that are active or have ended since this time, and the slots that got no run. Give a duration "
     "like 8h, a time like 18:00, or a date."
@@ -63,20 +69,21 @@ def run() -> None:
     "count",
     type=click.IntRange(1),
     default=RUNS_LISTED,
-    help="Show at most N runs.  [default: 50; no limit with --since, --state=skipped, --state=missed or several "
-    "states]",
+    help="Show at most N runs.  [default: 50; no limit with --since, --node, --state=skipped, --state=missed or "
+    "several states]",
 )
 @common()
-def list_runs(job_name: str | None, state: str | None, since: str | None, count: int) -> None:
+def list_runs(job_name: str | None, state: str | None, node: str | None, since: str | None, count: int) -> None:
     """List the runs of all jobs, newest first.
 
     By default the list has the last 20 runs of each job, for which the cluster keeps all details. With --since,
-    --state=skipped, --state=missed or several states, the runs and slots come from the history instead. That list
-    covers the last 24 hours unless --since is given.
+    --node, --state=skipped, --state=missed or several states, the runs and slots come from the history instead. That
+    list covers the last 24 hours unless --since is given.
     """
     options = options_of()
-    filters = {key: value for key, value in (("job", job_name), ("state", state), ("since", since)) if value}
-    if since or (state and (NO_RUN & {*state.split(",")} or "," in state)):
+    given = {"job": job_name, "state": state, "node": node, "since": since}
+    filters = {key: value for key, value in given.items() if value}
+    if since or node or (state and (NO_RUN & {*state.split(",")} or "," in state)):
         from peercron.cli.history.ended_runs import print_history
 
         is_given = click.get_current_context().get_parameter_source("count") is not ParameterSource.DEFAULT
@@ -114,6 +121,8 @@ def _is_disconnected(row: RunView) -> bool:
 
 def _count_attempts(row: RunView) -> int:
     """Return the number of attempts of a run, including those of its shards."""
+    if summary := row.get("shard_summary"):
+        return len(row["attempts"]) + summary["attempts"]
     last = (shard["attempt"] for shard in row.get("shards", ()))
     return len(row["attempts"]) + sum(attempt["n"] for attempt in last if attempt is not None)
 
@@ -125,6 +134,7 @@ def _took(row: RunView) -> str:
 
     tries = [*row["attempts"], *(shard["attempt"] for shard in row.get("shards", ()))]
     started = [attempt["started_at"] for attempt in tries if attempt and attempt["started_at"]]
+    started += filter(None, [row.get("started_at")])
     if not started:
         return "–"
     ended_ms = parse_instant_ms(row["finished_at"]) if row["finished_at"] else SystemClock().wall_ms()
@@ -132,6 +142,8 @@ def _took(row: RunView) -> str:
 
 
 def _node(row: RunView) -> str:
+    if summary := summary_of_large(row):
+        return f"{summary['states'].get('succeeded', 0)}/{summary['total']} ok"
     if row.get("shards"):
         return ",".join(dict.fromkeys(shard["node"] for shard in row["shards"] if shard["node"])) or "–"
     return row["attempts"][-1]["node"] if row["attempts"] else "–"
@@ -157,19 +169,27 @@ def show(run_id: str) -> None:
         ("payload", _payload(row.get("payload"))),
         ("state", _state(row)),
         ("mode", row["mode"] or ""),
-        ("reason", row["reason"]),
+        ("reason", wrapped(row["reason"], LABEL_WIDTH) if summary_of_large(row) else row["reason"]),
         ("flow", row.get("flow") or ""),
         ("item", f"{row['item'] or 'a removed item'} of queue {row['queue']}" if "queue" in row else ""),
         ("not before", row["not_before"] or ""),
         ("finished", row["finished_at"] or ""),
         ("checkpoint", counted(row["checkpoint_bytes"], "byte") if row.get("checkpoint_bytes") else ""),
         *((f"attempt {attempt['n']}", _attempt(attempt)) for attempt in row["attempts"]),
-        *((f"shard {shard['n']}", _shard(shard)) for shard in row.get("shards", ())),
-        *(("left out", f"{node['node']}  ({node['reason']})") for node in row.get("absent", ())),
+        *_shard_lines(row),
         ("contenders", ", ".join(row.get("asked", ()))),
         ("output", row["output_tail"].rstrip()),
     ]
     print_record(options, row, lines, name="id")
+
+
+def _shard_lines(row: RunView) -> list[tuple[str, str]]:
+    if summary := summary_of_large(row):
+        return summary_lines(row, summary)
+    return [
+        *((f"shard {shard['n']}", _shard(shard)) for shard in row.get("shards", ())),
+        *(("left out", f"{node['node']}  ({node['reason']})") for node in row.get("absent", ())),
+    ]
 
 
 def _payload(payload: PayloadView | None) -> str:

@@ -11,6 +11,7 @@ from peercron.cli.health_checks import summary_by_node
 from peercron.cli.members import COLUMNS
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_message, print_record, print_rows
+from peercron.cli.workers import counts_text, print_groups
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -25,11 +26,11 @@ _REACHABLE = frozenset({"up", "connected", "leader", "follower"})
 @click.command()
 @common()
 def status() -> int:
-    """Show the leader, the quorum and the members.
+    """Show the leader, the members and the workers.
 
     The output is the view of the node that answers. Works without a leader.
 
-    Exit codes: 0 healthy, 5 degraded, 4 no leader.
+    Exit codes: 0 healthy, 5 degraded, 4 no leader. They depend only on the members; `doctor` also checks the workers.
     """
     options = options_of()
     # Any node answers this request, even without a leader. So --stale (in `read_params`) would change nothing.
@@ -39,6 +40,8 @@ def status() -> int:
         return _status_code(cluster)
     for line in _summary(cluster):
         print_message(options, line)
+    if workers := cluster.get("workers"):
+        print_message(options, f"workers  {counts_text(workers['counts'])}")
     if cluster.get("paused"):
         end = cluster.get("paused_until", "`peercron resume`")
         print_message(options, f"paused   slots of all jobs are skipped until {end}")
@@ -49,9 +52,21 @@ def status() -> int:
         checks = summary_by_node(options.connection().request("GET", "/v1/health?consistency=stale").json["health"])
         columns = (*COLUMNS, Column("CHECKS", lambda row: checks.get(row["name"], "–"), wide=True))
     print_rows(options, cluster["members"], columns)
+    if workers := cluster.get("workers"):
+        print_message(options, "")
+        print_groups(options, workers)
+        if workers["counts"]["lost"]:
+            print_message(options, "\nnote: workers are lost; see: peercron worker list --state lost")
     for note in cluster.get("notes", ()):
         print_message(options, f"\nnote: {note}")
     return _status_code(cluster)
+
+
+def health_text(cluster: Status) -> str:
+    """Return the verdict on a cluster that has a leader. It is plain "healthy" only if no worker is lost either."""
+    if not cluster.get("healthy"):
+        return "degraded"
+    return "workers lost" if "workers" in cluster and cluster["workers"]["counts"]["lost"] else "healthy"
 
 
 def _status_code(cluster: Status) -> int:
@@ -71,7 +86,7 @@ def _summary(cluster: Status) -> tuple[str, ...]:
             f"leader   –   term {cluster['term']}",
         )
     active = sum(member["state"] in ("leader", "follower") for member in cluster["members"])
-    health = "healthy" if cluster["healthy"] else "degraded"
+    health = health_text(cluster)
     zones = f"   time zone data {cluster['tzdata']}" if cluster.get("tzdata") else ""
     failures = counted(cluster["survives"], "more failure")
     return (

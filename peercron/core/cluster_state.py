@@ -33,7 +33,7 @@ from peercron.core.model.workers import Worker, WorkerIndex, queue_of_group
 from peercron.core.stored_format import since
 
 #: Kinds of events that the history file keeps, because they can explain what happened to runs.
-INCIDENT_KINDS: Final = frozenset({"member", "cluster"})
+INCIDENT_KINDS: Final = frozenset({"member", "cluster", "group"})
 #: (kind, namespace, name) of a resource, such as a lock or a key. Clients can wait for a resource to change.
 Resource = tuple[str, str, str]
 

@@ -17,6 +17,8 @@ WORKER_LEASE_MS_MIN = 100
 WORKER_LEASE_MS_MAX = 600_000
 #: How many removed workers the cluster remembers. One that is forgotten needs a valid token to join again.
 REMOVED_WORKERS_KEPT = WORKERS_MAX
+#: One command removes at most this many offline workers, so that it is applied quickly.
+WORKERS_REMOVED_AT_ONCE = 256
 #: Maximum number of attempts of one run. If the last one fails or is lost, the run ends without another retry.
 ATTEMPTS_MAX = 16
 #: Largest `retry.max` of a job: all attempts except the first can be retries.

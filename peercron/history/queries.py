@@ -42,8 +42,8 @@ class Window:
     #: Outcomes and job keys. Empty: all.
     outcomes: Collection[RunState] = ()
     jobs: Collection[str] = ()
-    #: Name of a node that ran an attempt. Empty: any.
-    node: str = ""
+    #: The row's `nodes` must have one of these parts; see `marks_of_node`. Empty: any row.
+    nodes: Collection[str] = ()
 
 
 class Page(NamedTuple):
@@ -98,9 +98,9 @@ def _condition(window: Window) -> tuple[str, list[Any]]:
         marks = ", ".join("?" * len(window.jobs))
         condition += f" AND job IN (SELECT id FROM jobs WHERE key IN ({marks}))"  # noqa: S608
         values += window.jobs
-    if window.node:
-        condition += " AND instr(',' || nodes || ',', ?)"
-        values.append(f",{window.node},")
+    if window.nodes:
+        condition += " AND (" + " OR ".join(["instr(',' || nodes || ',', ?)"] * len(window.nodes)) + ")"
+        values += [f",{node}," for node in window.nodes]
     return condition, values
 
 

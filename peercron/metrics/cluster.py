@@ -20,6 +20,7 @@ from peercron.core.model.leases import LeaseKind
 from peercron.core.model.message_queues import Queue, oldest_ms
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.metrics.families import MS_PER_S, by_one_label, counter, counters, gauge, gauges, histogram
+from peercron.metrics.workers import worker_metrics
 
 #: Only this many queues have samples of their own: those that were created first. The items of all other queues are
 #: summed into one sample, whose namespace and queue name are those in OTHER.
@@ -38,6 +39,7 @@ def cluster_metrics(state: ClusterState, statistics: Statistics, now_ms: int) ->
     yield from _jobs(state, statistics)
     yield _problems(state)
     yield from _runs(state, statistics)
+    yield from worker_metrics(state)
     yield from _queues(state, statistics, now_ms)
     yield from _locks(state, statistics)
 

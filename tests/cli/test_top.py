@@ -22,9 +22,9 @@ import pytest
 from rich.console import Console, RenderableType
 
 from peercron.cli.options import Options
-from peercron.cli.top import OverviewSource
-from peercron.cli.top_job_list import JobList
-from peercron.cli.top_screen import draw, draw_jobs, draw_to_fit
+from peercron.cli.top.command import OverviewSource
+from peercron.cli.top.job_list import JobList
+from peercron.cli.top.screen import draw, draw_jobs, draw_to_fit
 from peercron.errors import Unreachable
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING, REFUSING_TOO

@@ -20,7 +20,7 @@ from peercron.core.commands.members import (
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, CancelRun, ExpireAttempt, ExtendAttempt, RunJob
-from peercron.core.commands.workers import RemoveWorker, WorkerReport
+from peercron.core.commands.workers import RemoveOfflineWorkers, RemoveWorker, WorkerReport
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.policies import Backoff, Concurrency, Guarantee, MaxFailures, Mode, Overlap, Retry, RetryOn
 from peercron.core.model.runs import AttemptState
@@ -115,7 +115,7 @@ def _worker(dice: Random, state: ClusterState) -> Command:
             SuspectSession(worker_id, session, dice.random() < 0.4),
             StopSession(worker_id, session),
             ConfirmDown(worker_id),
-            RemoveWorker(worker_id),
+            RemoveWorker(worker_id) if dice.random() < 0.8 else RemoveOfflineWorkers("web"),
         )
     )
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.expressions.node_filter import matches
 from peercron.core.limits import REMOVED_WORKERS_KEPT, WORKERS_MAX
+from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.runs import RunState
 from peercron.core.queries.capacity import room_on
 from peercron.core.queries.counted_shards import counts_shards
@@ -14,7 +16,7 @@ from peercron.core.queries.workers import index_all
 
 
 def worker_violations(state: ClusterState) -> Iterator[str]:
-    for check in (_rows, _index, _queues, _attempts, _counts):
+    for check in (_rows, _problems, _index, _queues, _attempts, _counts):
         yield from check(state)
 
 
@@ -29,6 +31,13 @@ def _rows(state: ClusterState) -> Iterator[str]:
             yield f"worker {worker_id} has a wrong row: {worker}"
         if (worker.removed or worker.ephemeral) and not worker.open and worker_id not in state.live_attempts:
             yield f"the row of worker {worker_id} has outlived its session and its attempts"
+
+
+def _problems(state: ClusterState) -> Iterator[str]:
+    missed = Counter(worker.group for worker in state.workers.values() if worker.is_missed)
+    counted = {each.subject: each.count for each in state.problems.values() if each.kind is ProblemKind.WORKERS_LOST}
+    if counted != missed:
+        yield f"the problems count {counted} lost workers instead of {missed}"
 
 
 def _index(state: ClusterState) -> Iterator[str]:

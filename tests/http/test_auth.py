@@ -46,7 +46,7 @@ ROUTES_BY_SCOPE = {
         | GET /v1/queues | GET /v1/queues/{namespace}/{name} | GET /v1/queues/{namespace}/{name}/items
         | GET /v1/queues/{namespace}/{name}/items/{id} | GET /v1/runs | GET /v1/runs/{id} | GET /v1/runs/{id}/log
         | GET /v1/runs/{id}/payload | GET /v1/flows | GET /v1/flows/{id}
-        | GET /v1/alerts | GET /v1/channels
+        | GET /v1/alerts | GET /v1/channels | GET /v1/workers | GET /v1/workers/{name} | GET /v1/runs/{id}/shards
         | GET /v1/overview | GET /v1/overview/jobs | GET /v1/overview/slots
         | GET /v1/logs | GET /v1/history | GET /v1/history/rows | GET /v1/report
         | GET /v1/jobs/{name}/history | GET /v1/jobs/{name}/slot
@@ -79,7 +79,8 @@ ROUTES_BY_SCOPE = {
     "admin": """
         PUT /v1/alerts/cluster | PUT /v1/channels/{name} | DELETE /v1/channels/{name} | POST /v1/channels/{name}:test
         | POST /v1/members | DELETE /v1/members/{name} | POST /v1/members/{name}:drain | POST /v1/members/{name}:undrain
-        | POST /v1/members/{name}:confirm-down
+        | POST /v1/members/{name}:confirm-down | DELETE /v1/workers/{name} | POST /v1/workers:remove-offline
+        | POST /v1/workers/{name}:drain | POST /v1/workers/{name}:undrain | POST /v1/workers/{name}:confirm-down
         | POST /v1/leader:transfer | PUT /v1/snapshot | POST /v1/cluster:pause | PUT /v1/outputs/{name}
         | POST /v1/cluster:resume | POST /v1/tokens | DELETE /v1/tokens/{name}
     """,

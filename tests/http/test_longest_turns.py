@@ -30,6 +30,7 @@ from peercron.http.routes.metrics import METRICS_REGISTRY
 from peercron.node.gradual_release import release_gradually, replaceable_tables
 from peercron.wire.snapshot_parts_reader import Staging
 from tests.core.builders import info, only_run
+from tests.core.fleet import add_fleet, end_patch, lose, start_patch
 from tests.http.conftest import NOW_MS, Site
 from tests.http.large_state import Size, add_live_runs, fill
 
@@ -238,6 +239,37 @@ async def open_socket(site: Site, path: str) -> None:
         pass
 
 
+async def use_workers(walk: Walk, count: int) -> None:
+    """Add workers, and read and change them and a run on all of them."""
+    add_fleet(walk.state, count)
+    run_id = start_patch(walk.state, count)
+    reads = f"""
+        GET /v1/workers?limit=1000
+        GET /v1/workers?name=*1*&tag=disk=ssd&state=online
+        GET /v1/workers/web-0001
+        GET /v1/status
+        GET /v1/overview?limit=100
+        GET /v1/doctor
+        GET /metrics
+        GET /v1/jobs/patch/explain
+        GET /v1/jobs/patch/runs
+        GET /v1/runs/{run_id}
+        GET /v1/runs/{run_id}/shards?limit=1000
+        GET /v1/history?node=web-0030
+    """
+    await walk.each(reads)
+    end_patch(walk.state, run_id, count)
+    lose(walk.state, range(count // 3))
+    await walk.each(reads)
+    await walk.each("""
+        POST /v1/workers/web-0001:drain
+        POST /v1/workers/web-0001:undrain
+        POST /v1/workers/web-0001:confirm-down
+        DELETE /v1/workers/web-0001
+    """)
+    await walk.ask("POST /v1/workers:remove-offline", {"group": "web"})
+
+
 async def administer(walk: Walk) -> None:
     for kind, body in (
         ("pools", {"size": 1}),
@@ -329,6 +361,7 @@ async def test_no_route_holds_the_event_loop(site: Site, size: Size, monkeypatch
         await change_jobs(walk, size)
         await use_shared_data(walk)
         await administer(walk)
+        await use_workers(walk, size.jobs // 50)
     longest = sorted(((round(ms), what) for what, ms in walk.longest_ms.items() if what), reverse=True)
     print(*(f"{ms:6} ms  {what}" for ms, what in longest[:20]), sep="\n")  # noqa: T201
     assert not walk.refused

@@ -15,7 +15,7 @@ from typing import Any
 import click
 from prometheus_client.core import Metric
 
-from peercron.cli import errors
+from peercron.cli import errors, run_worker
 from peercron.cli.root import COMMANDS, cli
 from peercron.config.fields import FIELDS
 from peercron.config.settings import load
@@ -163,6 +163,8 @@ def command_line() -> Iterator[str]:
                 each: click.Context(part, info_name=each, parent=context) for each, part in command.commands.items()
             }
             groups[name] = [row for each in inner.values() for row in command_rows(each.command, each)]
+            if name == "worker":  # without a subcommand, it runs a worker
+                groups[name][:0] = command_rows(run_worker.worker, context)
         elif listed.help.startswith("Short for"):
             single.append((f"**`{name}`**", listed.help))
         else:

@@ -19,6 +19,8 @@ RAW = {"job logs", "run logs", "run payload", "state get", "completion"}
 INTERACTIVE = {"node", "demo", "job edit"}
 #: Commands that a cluster of one node refuses. `test_stop_and_confirm_down.py` checks their JSON.
 NEED_A_LOST_NODE = {"member confirm-down"}
+#: Commands that need a worker. `tests/cli/test_workers.py` checks their JSON.
+NEED_A_WORKER = {"worker show", "worker drain", "worker undrain", "worker remove", "worker confirm-down"}
 #: Commands that print one line of JSON for each item of a stream.
 STREAMS = {"events", "state watch"}
 
@@ -61,6 +63,7 @@ SCRIPT = """
     member drain n1
     member undrain n1
     member transfer n1
+    worker list
     plan -f jobs.toml
     job plan -f jobs.toml
     job apply -f jobs.toml --dry-run
@@ -84,6 +87,7 @@ SCRIPT = """
     job rm extra --yes
     job run load
     run show {id}
+    run shards {id}
     job runs load
     run list
     run list --since 1h
@@ -169,7 +173,8 @@ def command_of(line):
 
 
 def test_each_command_is_in_the_script_or_an_exception():
-    assert {command_of(line) for line in SCRIPT} == set(commands_in(cli)) - RAW - INTERACTIVE - NEED_A_LOST_NODE
+    need_more = NEED_A_LOST_NODE | NEED_A_WORKER
+    assert {command_of(line) for line in SCRIPT} == set(commands_in(cli)) - RAW - INTERACTIVE - need_more
 
 
 def test_each_command_prints_json(tmp_path, monkeypatch):

@@ -82,7 +82,7 @@ from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
 from peercron.core.commands.tokens import CreateToken, RevokeToken
-from peercron.core.commands.workers import OpenWorkerSession, RemoveWorker, WorkerReport
+from peercron.core.commands.workers import OpenWorkerSession, RemoveOfflineWorkers, RemoveWorker, WorkerReport
 from peercron.core.model import health_checks, job_file_uploads, jobs, policies, task_kinds, triggers
 from peercron.core.model.alerts import ChannelKind, ProblemKind, ProblemReport
 from peercron.core.model.containers import Container
@@ -323,5 +323,6 @@ COMMANDS: tuple[commands.Command, ...] = (
     CreateToken("web-hosts", bytes(range(32)), (Scope.WORKER,), 0, "web"),
     OpenWorkerSession(INFO, 8, bytes(range(32)), 15_000, bytes(32), (("12/2000", 77),), True),
     RemoveWorker("web-1.5f3a9c01"),
+    RemoveOfflineWorkers("web"),
     WorkerReport("web-1.5f3a9c01", 8, ExtendAttempt("12/2000", 77, 30_000)),
 )

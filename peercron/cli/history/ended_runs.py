@@ -32,13 +32,18 @@ def history_columns(options: Options) -> tuple[Column[EndedRun], ...]:
         Column("SLOT", lambda row: format_instant(row["scheduled_for"], options)),
         Column("STATE", lambda row: row["state"]),
         Column("TOOK", lambda row: duration_text(row["took_ms"])),
-        Column("NODES", lambda row: ",".join(row["nodes"]) or "–"),
+        Column("NODES", _nodes),
         Column("ATTEMPTS", lambda row: str(row["attempts"]), wide=True),
         Column("CPU", lambda row: duration_text(row["cpu_ms"]), wide=True),
         Column("MEMORY", lambda row: bytes_text(row["peak_bytes"]), wide=True),
         Column("FINISHED", lambda row: format_instant(row["finished_at"], options), wide=True),
         Column("WHY", why_text),
     )
+
+
+def _nodes(row: EndedRun) -> str:
+    others = row.get("more_nodes")
+    return f"{len(row['nodes']) + others} nodes" if others else ",".join(row["nodes"]) or "–"
 
 
 def why_text(row: EndedRun) -> str:

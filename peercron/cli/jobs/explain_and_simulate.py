@@ -14,6 +14,7 @@ from peercron.cli.jobs.jobs_toml import located_problems
 from peercron.cli.options import Options, common, duration, name_and_value, options_of
 from peercron.cli.output import Column, Row, print_line, print_message, print_record, print_rows, short_name
 from peercron.cli.route_paths import job_path
+from peercron.core.views.name_lists import first_names
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.units import counted
 
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
 DAY_MS = 86_400_000
 #: Maximum number of lines that `simulate` prints.
 LINES_MAX = 5_000
+#: `simulate` counts the starts of each node if there are at most this many.
+NODES_COUNTED_MAX = 32
 DEFAULT_NODES = ("a", "b", "c")
 
 
@@ -53,6 +56,11 @@ def explain(name: str, at: str | None) -> None:
         return
     for sentence in row["why"]:
         print_line(sentence)
+    if "workers" in row:
+        for group in row["workers"]:
+            print_line(f"  {group['count']:>4}  {group['reason'] or 'may run it'}")
+            print_line(f"          {first_names(group['nodes'], group['count'])}")
+        return
     # List the nodes only if one of them may run the job. Otherwise the sentences in `why` already name each node.
     if any(node["may_run"] for node in row["nodes"]):
         for node in row["nodes"]:
@@ -115,6 +123,7 @@ def simulate(
     for node in without:
         if not schedule_simulator.take_offline(state, node):
             known = ", ".join(member.info.name for member in state.members.values())
+            known += " and the workers" * bool(state.workers)
             advice = "" if cluster else "; name the nodes with --node NAME, or use those of the cluster with --cluster"
             raise ConfigError([Problem("--without", f"there is no node {node}, only {known}{advice}")])
     through_ms = from_ms + int(days * DAY_MS)
@@ -153,7 +162,7 @@ def _state_of_file(file: str, nodes: tuple[str, ...], calendars: tuple[str, ...]
     jobs = open_jobs_file(file)
     with located_problems(jobs, options_of()):
         definitions = read_document(jobs.document).definitions
-    named = {name: None for definition in definitions for name in definition.nodes}
+    named = {name: None for definition in definitions if not definition.workers for name in definition.nodes}
     days = dict(map(_read_calendar, calendars))
     try:
         return simulated_cluster(definitions, nodes or tuple(dict.fromkeys((*DEFAULT_NODES, *named))), now_ms, days)
@@ -216,4 +225,6 @@ def _print_simulation(options: Options, happenings: list[Any]) -> None:
     starts = Counter(row.node for row in happenings if row.node)
     not_run = sum(row.what != "starts" for row in happenings)
     by_node = ", ".join(f"{node} {count}" for node, count in sorted(starts.items())) or "none"
+    if len(starts) > NODES_COUNTED_MAX:
+        by_node = f"{starts.total()} on {len(starts)} nodes"
     print_message(options, f"starts: {by_node}" + (f"; {counted(not_run, 'slot')} without a run" if not_run else ""))

@@ -40,6 +40,13 @@ class RemoveWorker(Command):
     member: str  # the `MemberInfo.id` of the worker
 
 
+@command("remove_offline_workers", since=4)
+class RemoveOfflineWorkers(Command):
+    """Remove those workers of a group that are offline when the command is applied, at most WORKERS_REMOVED_AT_ONCE."""
+
+    group: str
+
+
 @command("worker_report", since=4)
 class WorkerReport(Command):
     """Apply a report of a worker. The result is that of the report.

@@ -10,19 +10,22 @@ from peercron.core.apply.alerts.problems import ALERTS_LEVEL, problem_id
 from peercron.core.apply.ledger import entries_kept
 from peercron.core.cluster_state import ClusterState
 from peercron.core.doctor.finding import Finding, note, warning
+from peercron.core.doctor.workers import of_job_on_workers
 from peercron.core.model.alerts import Problem, ProblemKind
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import NO_RUN_STATES, LedgerEntry, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.names import short_name
-from peercron.core.placement.eligibility import definition_for_placement, eligible, exclusion, is_candidate
+from peercron.core.placement.eligibility import definition_for_placement, exclusion, is_candidate
 from peercron.core.queries.health_checks import health_problem
 from peercron.core.queries.packed_runs import has_outcome, unpack_entry
 from peercron.core.queries.runs import packed_since
+from peercron.core.queries.workers import nodes_for
 from peercron.core.reasons import first_code, words
-from peercron.core.views.capacity_shortages import ADVICE, due_ms, full_members, shortages
+from peercron.core.views.capacity_shortages import due_ms, full_members, shortages
 from peercron.core.views.disconnected_attempts import disconnection
+from peercron.core.views.job_nodes import has_eligible
 from peercron.core.views.json_rows import instant
 from peercron.units import counted, span
 
@@ -47,7 +50,7 @@ FAILURES: Final = {RunState.FAILED: "failed", RunState.TIMED_OUT: "timed out", R
 
 def of_job(state: ClusterState, job: Job, now_ms: int) -> Iterator[Finding]:
     """Yield findings on one job: no matching node, a long pause, slots that were not started, failures or misses."""
-    yield from _no_matching_node(state, job)
+    yield from of_job_on_workers(state, job) if job.definition.workers else _no_matching_node(state, job)
     if job.paused and now_ms - job.updated_ms >= PAUSED_LONG_MS:
         name = short_name(job.key)
         what = f"paused and unchanged for {span(now_ms - job.updated_ms)}: its slots are skipped"
@@ -69,6 +72,7 @@ def of_waiting(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
     Runs that wait because nodes are full are left to `of_full_nodes`. Also yields None once per run, so that the caller
     can let other work run during a long search.
     """
+    reported: set[str] = set()
     for run_id in tuple(state.unplaced):
         yield None
         run = state.runs.get(run_id)
@@ -76,12 +80,14 @@ def of_waiting(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
         if run is None or job is None or run.posted:
             continue  # `run.posted`: the run's item waits in a queue, and `doctor.queues_and_locks` reports old items
         since_ms = due_ms(run)
-        if now_ms - since_ms >= WAITS_LONG_MS and not full_members(state, run):
+        if now_ms - since_ms >= WAITS_LONG_MS and run.parent not in reported and not full_members(state, run):
+            if run.parent and job.definition.workers:  # one shard stands for the thousands that may wait with it
+                reported.add(run.parent)
             reason = words(run.reason) or "no eligible node is online"
             what = f"run {run.id} has waited for {span(now_ms - since_ms)}: {reason}"
             what += f"; {cause}" if (cause := disconnection(state, run, now_ms)) else ""
             # A wait for a lock or a pool can be intended. A run that no node can take is a problem.
-            found = note if eligible(state, definition_for_placement(job, run)) else warning
+            found = note if has_eligible(state, definition_for_placement(job, run)) else warning
             yield found("run_waits", f"job {run.job_key}", what, f"peercron job explain {short_name(run.job_key)}")
 
 
@@ -100,7 +106,7 @@ def of_full_nodes(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
         wait = "run waits" if shortage.runs == 1 else "runs wait"
         what = f"{shortage.runs} {wait} for a node with free capacity, the first for {span(waited_ms)}"
         what += f": {shortage.nodes(state)}"
-        yield (warning if waited_ms >= WAITS_LONG_MS else note)("nodes_full", "cluster", what, ADVICE)
+        yield (warning if waited_ms >= WAITS_LONG_MS else note)("nodes_full", "cluster", what, shortage.advice(state))
 
 
 def _unstarted(state: ClusterState, job: Job, now_ms: int) -> Iterator[Finding]:
@@ -142,7 +148,7 @@ def _ineligible_nodes(state: ClusterState, definition: Definition) -> list[str]:
     The list is empty if at least one node can run the job, or if there is no candidate.
     """
     reasons: dict[str, str] = {}
-    for member in state.members.values():
+    for member in nodes_for(state, definition):
         reason = exclusion(state, definition, member) or health_problem(state, definition, member)
         if not reason:
             return []
@@ -184,7 +190,8 @@ def _failing(state: ClusterState, job: Job, newest: list[LedgerEntry], now_ms: i
         series = "the last run" if count == 1 else f"the last {count} runs did not succeed; the last one"
         verb = FAILURES[last.outcome]
         what = f"{series} {verb}{reason.removeprefix(f': {verb}')}"  # a reason can be "timed out after 5 s"
-        yield warning("job_fails", _at(job), what, f"peercron job logs {short_name(job.key)}")
+        advice = f"run show {last.run_id}" if job.definition.workers else f"job logs {short_name(job.key)}"
+        yield warning("job_fails", _at(job), what, f"peercron {advice}")
     elif problem is not None:  # all runs after the failure were cancelled or skipped
         what = f"no run has succeeded since one failed {span(now_ms - problem.last_ms)} ago: {words(problem.reason)}"
         yield warning("job_fails", _at(job), what, f"peercron run show {problem.run_id}")

@@ -22,7 +22,7 @@ SUCCESS: Final = "."
 TOO_SLOW: Final = "s"
 
 
-@values_since(stalled=4, flapping=4, unfinished=4)
+@values_since(stalled=4, flapping=4, unfinished=4, workers_lost=4)
 class ProblemKind(StrEnum):
     FAILED = "failed"  # A run failed, timed out or was lost, and has no retry left.
     MISSED = "missed"  # A slot was missed: it got no run.
@@ -46,6 +46,7 @@ class ProblemKind(StrEnum):
     STALLED = "stalled"  # The slots of a job pass without a success, although no run fails. The leader reports this.
     FLAPPING = "flapping"  # The runs or flows of a job fail and succeed by turns.
     UNFINISHED = "unfinished"  # No step failed, but a flow did not reach its end, or a slot of a join has no partner.
+    WORKERS_LOST = "workers_lost"  # The leases of workers have run out. The subject is their group.
 
 
 #: Problems whose subject is a job. Notices of them go to the channels in the job's `notify`. Notices of all other
@@ -62,7 +63,7 @@ OF_NODES: Final = (ProblemKind.NODE_LOST, ProblemKind.CLOCK, ProblemKind.DISK, P
 #: Problems that open only when a node reports them.
 REPORTED: Final = frozenset(ProblemKind) - {
     *(ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.FLOW, ProblemKind.NODE_LOST, ProblemKind.NO_LEADER),
-    *(ProblemKind.FLAPPING, ProblemKind.UNFINISHED),
+    *(ProblemKind.FLAPPING, ProblemKind.UNFINISHED, ProblemKind.WORKERS_LOST),
 }
 #: Problems whose `count` is the number of times that they happened. For the others it measures how bad they are.
 COUNTED: Final = frozenset({ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.FLOW, ProblemKind.UNFINISHED})
@@ -158,7 +159,7 @@ class Problem:
     """An open problem of a job, a node, a queue or the cluster."""
 
     kind: ProblemKind
-    #: Key of the job or the queue, or name of the node or the cluster.
+    #: Key of the job or the queue, or name of the node, the group of workers or the cluster.
     subject: str
     since_ms: int
     last_ms: int

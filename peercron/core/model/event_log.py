@@ -25,6 +25,7 @@ KINDS: Final[dict[str, tuple[str, ...]]] = {
     ),
     "member": ("up", "down", "joined", "left", "invited", "drained", "undrained"),
     "worker": ("up", "down", "joined", "left", "drained", "undrained"),
+    "group": ("incomplete", "complete", "pruned"),
     "health": ("good", "bad"),
     "lock": ("lost",),
     "queue": ("dead_letter",),

@@ -26,7 +26,8 @@ class HistoryRow:
     reason: str
     attempts: int
     #: Names of the nodes that had attempts of the run, separated by commas. Rows that were made from a ledger entry
-    #: have only the last node.
+    #: have only the last node. A row names 32 nodes at most. The number of the others and the groups of all follow, as
+    #: in "a,b,+1968,@web".
     nodes: str
     #: When the run's first attempt started. None: no attempt started, or the time is unknown.
     started_ms: int | None

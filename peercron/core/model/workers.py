@@ -28,6 +28,13 @@ class Worker(Member):
     #: True: the worker was removed or replaced, and its key is invalid. Its row stays only until its session and its
     #: attempts have ended.
     removed: bool = since(4, default=False)
+    #: True: the session has ended although the worker was not stopping.
+    lost: bool = since(4, default=False)
+
+    @property
+    def is_missed(self) -> bool:
+        """Return whether the worker is lost and expected back. Such workers are a problem of their group."""
+        return self.lost and not (self.ephemeral or self.removed)
 
 
 @dataclass(slots=True)

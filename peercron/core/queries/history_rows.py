@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.model.runs import LedgerEntry, Run, RunState
+from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_runs import id_of_packed, unpack_entry, unpack_run
 from peercron.core.queries.runs import attempts_of, packed_since
+from peercron.core.queries.workers import worker_named
 
 #: The last line of a run's output is cut to this length.
 LAST_LINE_LENGTH_MAX: Final = 200
+#: A row names at most this many nodes.
+NODES_NAMED_MAX: Final = 32
+#: In `HistoryRow.nodes`, these precede the number of the other nodes, and the name of a group. No name begins so.
+MORE_MARK: Final = "+"
+GROUP_MARK: Final = "@"
 
 
 def row_of_run(state: ClusterState, run: Run) -> HistoryRow:
@@ -29,7 +36,7 @@ def row_of_run(state: ClusterState, run: Run) -> HistoryRow:
         outcome=run.state.value,
         reason=run.reason,
         attempts=len(tries),
-        nodes=",".join(dict.fromkeys([name_of(state, attempt.member) for attempt in tries])),
+        nodes=_nodes_text(state, tries),
         started_ms=min(started) if started else None,
         ended_ms=run.finished_ms or state.now_ms,
         exit_code=last.exit_code if last is not None else None,
@@ -88,6 +95,33 @@ def known_rows(
             rows.append(row_of_entry(state, job_uid, key, entry))
             is_whole = is_whole and not entry.attempts
     return rows, is_whole
+
+
+def _nodes_text(state: ClusterState, tries: Sequence[Attempt]) -> str:
+    """Return `HistoryRow.nodes`. Of too many nodes, those with an unsuccessful attempt are named first."""
+    ids = dict.fromkeys([attempt.member for attempt in tries])
+    if len(ids) <= NODES_NAMED_MAX:
+        return ",".join(dict.fromkeys([name_of(state, id_) for id_ in ids]))
+    failed = {attempt.member for attempt in tries if attempt.state is not AttemptState.SUCCEEDED}
+    names = [name for _, name in sorted([(id_ not in failed, name_of(state, id_)) for id_ in ids])[:NODES_NAMED_MAX]]
+    groups = sorted({state.workers[id_].group for id_ in ids if id_ in state.workers})
+    return ",".join([*names, f"{MORE_MARK}{len(ids) - NODES_NAMED_MAX}", *(GROUP_MARK + group for group in groups)])
+
+
+def named_nodes(nodes: str) -> tuple[list[str], int]:
+    """Return the names in `HistoryRow.nodes`, and the number of the nodes that it does not name.
+
+    >>> named_nodes("a,b"), named_nodes("a,+7,@web"), named_nodes("")
+    ((['a', 'b'], 0), (['a'], 7), ([], 0))
+    """
+    names, _, rest = nodes.partition("," + MORE_MARK)
+    return names.split(",") if names else [], int(rest.partition(",")[0] or 0)
+
+
+def marks_of_node(state: ClusterState, name: str) -> tuple[str, ...]:
+    """Return the parts of `HistoryRow.nodes` by which the runs of a node are found: its name, and a worker's group."""
+    worker = worker_named(state, name)
+    return (name, GROUP_MARK + worker.group) if worker is not None else (name,) if name else ()
 
 
 def _last_line(output: str) -> str:

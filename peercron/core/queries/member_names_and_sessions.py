@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member
+from peercron.core.names import is_valid_worker_id
 
 #: From this feature level on, the state keeps the names of removed members, and stored reasons use these names.
 NAMES_LEVEL = 3
+WORKERS_LEVEL = 4
 
 
 def find_node(state: ClusterState, node_id: str) -> Member | None:
@@ -24,11 +26,13 @@ def name_of(state: ClusterState, member_id: str) -> str:
     member, seat = find_node(state, member_id), state.seats.get(member_id)
     if member is not None:
         return member.info.name
-    return (
-        seat.name
-        if seat is not None
-        else state.former_names.get(member_id) or state.removed_workers.get(member_id, member_id)
-    )
+    if seat is not None:
+        return seat.name
+    if name := state.former_names.get(member_id) or state.removed_workers.get(member_id):
+        return name
+    # The state keeps no name of an ephemeral worker that has left. But its id is its name with a suffix.
+    is_of_worker = state.level >= WORKERS_LEVEL and is_valid_worker_id(member_id)
+    return (member_id.rpartition(".")[0] or member_id) if is_of_worker else member_id
 
 
 def name_to_store(state: ClusterState, member_id: str) -> str:

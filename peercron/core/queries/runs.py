@@ -73,11 +73,14 @@ def live_runs(state: ClusterState, job_uid: str) -> list[Run]:
 def runs_of(state: ClusterState, job_uid: str) -> Iterator[Run]:
     """Yield the live runs of a job, newest first. Then yield its ended runs, starting with the one that ended last.
 
-    An ended run is left out if only its ledger entry remains.
+    An ended run is left out if only its ledger entry remains. The state may change while the caller reads the runs.
     """
+    job, packed = state.jobs.get(job_uid), state.ended_runs.get(job_uid, ())
+    key = job.key if job is not None else state.deleted_jobs.get(job_uid, job_uid)
     for run_id in reversed(state.live_runs.get(job_uid, ())):
-        yield state.runs[run_id]
-    yield from _unpacked_runs(state, job_uid, reversed(state.ended_runs.get(job_uid, ())))
+        if (run := find_run(state, run_id)) is not None:
+            yield run
+    yield from (unpack_run(job_uid, key, each) for each in reversed(packed))
 
 
 def entries_of(state: ClusterState, job_uid: str) -> Iterator[LedgerEntry]:

@@ -181,6 +181,8 @@ TEXTS: Final[dict[str, str]] = {
     "over_always_fails": "the last {0} times, the job failed",
     "over_calendar": "the job's calendars allow further slots",
     "over_node_back": "the node is back",
+    "over_worker_removed": "the last lost worker was removed",
+    "workers_lost": "{0:worker is|workers are} lost",
     "over_gone": "its cause is gone",
     "over_restored": "a snapshot was restored",
     "over_but_open": "{0}; still open: {1}",

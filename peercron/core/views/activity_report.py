@@ -20,7 +20,8 @@ from peercron.core.model.runs import Run
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import TIMED
 from peercron.core.names import short_name
-from peercron.core.placement.eligibility import definition_for_placement, eligible
+from peercron.core.placement.eligibility import definition_for_placement
+from peercron.core.queries.history_rows import named_nodes
 from peercron.core.queries.joins import has_schedule
 from peercron.core.queries.packed_flows import has_flow, start_of_run
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
@@ -28,6 +29,8 @@ from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import words
 from peercron.core.views.capacity_shortages import due_ms
 from peercron.core.views.flow_repairs import repair_of_slot
+from peercron.core.views.history import nodes_in_words
+from peercron.core.views.job_nodes import has_eligible
 from peercron.core.views.json_rows import instant
 from peercron.units import span
 
@@ -119,7 +122,7 @@ def trouble_lines(
         row = trouble.newest
         is_live = any(run.slot_ms == row.slot_ms for run in live_runs(state, row.job_uid))
         parts = [words(row.reason).removeprefix("missed: "), row.last_line]  # `what` already says "missed"
-        why = ": ".join(part for part in parts if part) + (f" (on {row.nodes.replace(',', ', ')})" if row.nodes else "")
+        why = ": ".join(part for part in parts if part) + (f" (on {nodes_in_words(row)})" if row.nodes else "")
         for applies, note in (
             (trouble.recovered, "a later slot succeeded"),
             (is_live, "runs again now"),
@@ -159,7 +162,9 @@ def _repair(state: ClusterState, trouble: Trouble) -> str:
         first, last = instant(trouble.first_slot_ms), instant(trouble.last_slot_ms)
         return f"peercron job backfill {short_name(row.job_key)} --from {first} --to {last}"
     if find_entry(state, row.run_id) is not None:
-        return f"peercron run retry {row.run_id}"
+        # A run on many hosts has probably succeeded on most of them.
+        run = find_run(state, row.run_id) if named_nodes(row.nodes)[1] else None
+        return f"peercron run retry {row.run_id}" + " --failed" * (run is not None)
     return f"peercron job run {short_name(row.job_key)}"  # the state has dropped the slot, so it cannot be retried
 
 
@@ -188,7 +193,7 @@ def _lacks_node(state: ClusterState, run: Run) -> bool:
     """Return whether a run is waiting, and no online node may run it."""
     job = state.jobs.get(run.job_uid)
     is_waiting = run.id in state.unplaced and not run.posted
-    return job is not None and is_waiting and not eligible(state, definition_for_placement(job, run))
+    return job is not None and is_waiting and not has_eligible(state, definition_for_placement(job, run))
 
 
 def running_lines(
@@ -251,6 +256,8 @@ def is_named(state: ClusterState, problem: Problem, named: Collection[tuple[str,
 
 def _command(state: ClusterState, problem: Problem) -> str:
     """Return the command that repairs a problem, or shows more about it."""
+    if problem.kind is ProblemKind.WORKERS_LOST:
+        return f"peercron worker list --group {problem.subject} --state lost"
     if problem.kind not in OF_JOBS:
         return "peercron doctor"
     if problem.kind is ProblemKind.UNFINISHED and problem.step in state.job_uids:
@@ -275,8 +282,15 @@ def node_lines(state: ClusterState, incidents: Iterable[Incident]) -> Iterator[R
         assert member.expired_ms is not None, "the session of an offline member has an end"
         yield ReportLine("lost", name, member.expired_ms, "the node is offline", command)
     away: dict[str, int] = {}
+    incomplete: dict[str, int] = {}
     for incident in incidents:
-        if incident.what == "down":
+        if incident.what == "incomplete":
+            incomplete[incident.name] = incident.at_ms
+        elif incident.what == "complete" and incident.name in incomplete:
+            since_ms = incomplete.pop(incident.name)
+            why = f"workers of the group were lost for {span(incident.at_ms - since_ms)}"
+            yield ReportLine("away", incident.name, since_ms, why, "", is_wrong=False)
+        elif incident.what == "down":
             away[incident.name] = incident.at_ms
         elif incident.what == "up" and incident.name in away:
             since_ms = away.pop(incident.name)

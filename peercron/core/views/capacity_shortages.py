@@ -8,14 +8,19 @@ from dataclasses import dataclass
 from peercron.core.apply.attempt_grants import NEXT_GRANT, held_up
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Run
+from peercron.core.model.workers import group_of_queue
 from peercron.core.placement import members_to_wait_for
 from peercron.core.queries.capacity import ROOM_LEVEL, places_left
+from peercron.core.queries.member_names_and_sessions import find_node
+from peercron.core.queries.workers import worker_index
+from peercron.core.views.name_lists import NAMES_SHOWN, first_names
 from peercron.units import counted
 
 #: Advice for a cluster in which runs wait because nodes are full.
 ADVICE = (
     "restart these nodes with a larger --runs-max if they can run more, or add a node: peercron member add HOST:PORT"
 )
+ADVICE_FOR_WORKERS = "restart these workers with a larger --runs-max if they can run more, or add workers to the group"
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,9 +31,16 @@ class Shortage:
     runs: int
     since_ms: int
 
+    def advice(self, state: ClusterState) -> str:
+        return ADVICE if any(member_id in state.members for member_id in self.members) else ADVICE_FOR_WORKERS
+
     def nodes(self, state: ClusterState) -> str:
         """Describe each full node, such as "node a has 2 of at most 2 attempts"."""
-        rows = [state.members[member_id].info for member_id in self.members if member_id in state.members]
+        if groups := [group for key in self.members if (group := group_of_queue(key))]:
+            return f"the workers of group {', '.join(groups)} are full"
+        rows = [node.info for member_id in self.members if (node := find_node(state, member_id)) is not None]
+        if len(rows) > NAMES_SHOWN and rows[0].id in state.workers:
+            return f"the workers {first_names([info.name for info in rows])} are full"
         running = [len(state.live_attempts.get(info.id, ())) for info in rows]
         return ", ".join(
             f"node {info.name} has {count} of at most {counted(info.runs_max, 'attempt')}"
@@ -48,7 +60,17 @@ def full_members(state: ClusterState, run: Run) -> tuple[str, ...]:
     if held_up(state, job, run) not in ("", NEXT_GRANT):
         return ()
     members = members_to_wait_for(state, job, run)
-    return members if all(places_left(state, member_id) <= 0 for member_id in members) else ()
+    members = tuple(
+        [key for key in members if not group_of_queue(key) or group_of_queue(key) in worker_index(state).available]
+    )
+    return members if all(_is_full(state, key) for key in members) else ()
+
+
+def _is_full(state: ClusterState, key: str) -> bool:
+    """Return whether a node is full, or all workers of the group that has this queue."""
+    group = group_of_queue(key)
+    ids = worker_index(state).available.get(group, []) if group else [key]
+    return all(places_left(state, node_id) <= 0 for node_id in ids)
 
 
 def due_ms(run: Run) -> int:

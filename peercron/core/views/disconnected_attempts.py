@@ -11,6 +11,7 @@ from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import Attempt, Run, RunState
 from peercron.core.placement.shard_actions import live_shards
 from peercron.core.queries.disconnected_attempts import disconnected_on, is_disconnected, moves_at_ms
+from peercron.core.queries.member_names_and_sessions import node_of
 from peercron.core.reasons import code_of
 from peercron.units import counted, span
 
@@ -38,7 +39,7 @@ def when_it_moves(state: ClusterState, attempt: Attempt, now_ms: int | None = No
 def disconnection(state: ClusterState, run: Run, now_ms: int | None = None) -> str:
     """Return a sentence on the disconnected attempt that the run has or waits for, or "" if there is none."""
     is_queued = run.state is RunState.QUEUED
-    found = _first_disconnected(state, _awaited(state, run) if is_queued else (run, *live_shards(state, run)))
+    found = _first_disconnected(state, _awaited(state, run) if is_queued else _with_shards(state, run))
     if found is None:
         return ""
     attempt = found.attempts[-1]
@@ -67,23 +68,27 @@ def member_disconnection(state: ClusterState, member_id: str, now_ms: int | None
 def member_notes(state: ClusterState) -> Iterator[str]:
     """Yield a sentence with advice for each member that has disconnected attempts."""
     for member_id in state.live_attempts:
-        if what := member_disconnection(state, member_id):
+        if member_id in state.members and (what := member_disconnection(state, member_id)):
             yield f"{what}; {confirm_down_advice(state, member_id)}"
 
 
 def confirm_down_advice(state: ClusterState, member_id: str) -> str:
-    member = state.members[member_id]
+    member, kind = node_of(state, member_id), "worker" if member_id in state.workers else "member"
     host = "that host" if member.open else member.info.name
-    return f"if {host} is off, run `peercron member confirm-down {member.info.name}`"
+    return f"if {host} is off, run `peercron {kind} confirm-down {member.info.name}`"
 
 
 def _cause(state: ClusterState, member_id: str) -> str:
-    member = state.members[member_id]
+    member = node_of(state, member_id)
     return (
         f"the earlier host of {member.info.name} is unreachable"
         if member.open
         else f"{member.info.name} is unreachable"
     )
+
+
+def _with_shards(state: ClusterState, run: Run) -> Iterable[Run]:
+    return (run,) if run.parent else (run, *live_shards(state, run))
 
 
 def _first_disconnected(state: ClusterState, runs: Iterable[Run]) -> Run | None:
@@ -99,11 +104,11 @@ def _awaited(state: ClusterState, run: Run) -> Iterator[Run]:
     if code in ("lock_held", "lock_queue"):
         ids = (grant.claim.run_id for grant in state.lock_grants.get(job.definition.lock, {}).values())
     elif code == "pool_full":
-        offline = (member_id for member_id, member in state.members.items() if not member.open)
+        offline = (member_id for member_id in state.live_attempts if not node_of(state, member_id).open)
         held = (state.runs[run_id] for member_id in offline for run_id in state.live_attempts.get(member_id, ()))
         ids = (other.id for other in held if other.definition and other.definition.pool == job.definition.pool)
     elif code in ("waits_for_run", "job_full"):
         ids = state.live_runs.get(job.uid, ())
     for run_id in ids:
         if (other := state.runs.get(run_id)) is not None:
-            yield from (other, *live_shards(state, other))
+            yield from _with_shards(state, other)

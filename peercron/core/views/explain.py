@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from peercron.core.cluster_state import ClusterState
@@ -37,15 +38,19 @@ from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.pauses import paused_until_ms, shown_end_ms
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.runs import last_entry
+from peercron.core.queries.workers import nodes_for
 from peercron.core.reasons import words
 from peercron.core.reconciler.slice_mode import guard_band_conflict
 from peercron.core.schedule.calendars import left_out
 from peercron.core.schedule.moved_slots import origins_of, skipped_slots
 from peercron.core.schedule.slots import ScheduleError, next_slot
 from peercron.core.schedule.zones import zone_named
-from peercron.core.views.capacity_shortages import ADVICE, full_members, shortages
+from peercron.core.views.capacity_shortages import full_members, shortages
 from peercron.core.views.disconnected_attempts import disconnection
 from peercron.core.views.json_rows import upcoming_slot
+from peercron.core.views.name_lists import first_names
+from peercron.core.views.shard_lines import SHARDS_TOLD_MAX, counts_line
+from peercron.core.views.shard_summaries import nodes_by_reason, shard_rows, shard_summary
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -57,6 +62,11 @@ DAY_MS = 86_400_000
 SLICE_SLOTS_EXPLAINED = 20
 #: A job with `after` can wait in many live flows. The explanation describes only this many of them, the oldest.
 LIVE_FLOWS_EXPLAINED = 5
+#: For a job with `workers`: how many workers `nodes` lists, how many disconnected attempts get a sentence each, and for
+#: how many waiting runs the explanation looks for full workers.
+WORKERS_LISTED = 32
+DISCONNECTED_EXPLAINED = 5
+WAITING_EXAMINED = 10
 
 
 def explain(state: ClusterState, job: Job, now_ms: int | None = None) -> Explanation:
@@ -66,12 +76,15 @@ def explain(state: ClusterState, job: Job, now_ms: int | None = None) -> Explana
     `now_ms`, the sentences say at what time a disconnected attempt moves, instead of how soon.
     """
     live = [state.runs[run_id] for run_id in state.live_runs.get(job.uid, ())]
-    nodes = {member.info.name: ineligibility(state, job.definition, member) for member in state.members.values()}
-    return {
+    nodes = {
+        member.info.name: ineligibility(state, job.definition, member) for member in nodes_for(state, job.definition)
+    }
+    listed = islice(nodes.items(), WORKERS_LISTED if job.definition.workers else None)
+    explanation: Explanation = {
         "job": job.key,
         "why": [
             *_pauses(state, job),
-            *_disconnections(state, live, now_ms),
+            *_disconnections(state, job, live, now_ms),
             *_live_runs(state, job, live),
             *_full_nodes(state, job, live),
             *_live_flows(state, job),
@@ -79,9 +92,12 @@ def explain(state: ClusterState, job: Job, now_ms: int | None = None) -> Explana
             *_next_slot(state, job),
             *_resources(state, job, nodes),
         ],
-        "nodes": [{"node": name, "may_run": not reason, "why": words(reason)} for name, reason in nodes.items()],
+        "nodes": [{"node": name, "may_run": not reason, "why": words(reason)} for name, reason in listed],
         "heard": _heard(state, job),
     }
+    if job.definition.workers:
+        explanation["workers"] = nodes_by_reason(sorted(nodes.items()))
+    return explanation
 
 
 def _heard(state: ClusterState, job: Job) -> dict[str, str]:
@@ -126,16 +142,28 @@ def _local_time(job: Job, at_ms: int) -> str:
     return f"{datetime.fromtimestamp(at_ms // 1000, zone):%Y-%m-%d %H:%M:%S} {zone.key}"
 
 
-def _disconnections(state: ClusterState, live: list[Run], now_ms: int | None) -> Iterable[str]:
+def _disconnections(state: ClusterState, job: Job, live: list[Run], now_ms: int | None) -> Iterable[str]:
     """Return a sentence for each disconnected attempt of the job. If it has none, for those that its runs wait for."""
     working = list(_working(state, live))
     own = [(run, disconnection(state, run, now_ms)) for run in working if run.live_attempt]
     found = [f"run {run.id}: {cause}" for run, cause in own if cause]
+    if job.definition.workers:
+        if (more := len(found) - DISCONNECTED_EXPLAINED) > 0:
+            return [
+                *found[:DISCONNECTED_EXPLAINED],
+                f"{counted(more, 'more attempt is', 'more attempts are')} disconnected",
+            ]
+        working = list({(run.parent or run.id, run.reason): run for run in working if not run.live_attempt}.values())
+        del working[WAITING_EXAMINED:]
     return found or dict.fromkeys(filter(None, (disconnection(state, run, now_ms) for run in working)))
 
 
 def _live_runs(state: ClusterState, job: Job, live: list[Run]) -> Iterator[str]:
-    for run in _working(state, live):
+    for run in live:
+        if run.shards > SHARDS_TOLD_MAX:
+            counts = counts_line(shard_summary(state, run, shard_rows(state, run)))
+            yield f"run {run.id} has shards {counts}; see `peercron run show {run.id}`"
+    for run in _working(state, [run for run in live if run.shards <= SHARDS_TOLD_MAX]):
         attempt = run.live_attempt
         if attempt is not None:
             where = name_of(state, attempt.member)
@@ -154,10 +182,14 @@ def _working(state: ClusterState, live: list[Run]) -> Iterator[Run]:
 
 def _full_nodes(state: ClusterState, job: Job, live: list[Run]) -> Iterator[str]:
     runs = [each for run in live for each in (run, *live_shards(state, run))]
+    if job.definition.workers:
+        runs = [run for run in runs if run.id in state.unplaced][:WAITING_EXAMINED]
     for shortage in shortages((run, full_members(state, run)) for run in runs):
         wait = "run has waited" if shortage.runs == 1 else "runs have waited"
         since = _local_time(job, shortage.since_ms)
-        yield f"{shortage.runs} {wait} for a node with free capacity since {since}: {shortage.nodes(state)}; {ADVICE}"
+        count = f"{'at least ' * (bool(job.definition.workers) and len(runs) == WAITING_EXAMINED)}{shortage.runs}"
+        full = f"{shortage.nodes(state)}; {shortage.advice(state)}"
+        yield f"{count} {wait} for a node with free capacity since {since}: {full}"
 
 
 def _live_flows(state: ClusterState, job: Job) -> Iterator[str]:
@@ -269,6 +301,14 @@ def _trigger_text(job: Job) -> str:
             return ""
 
 
+def _workers(job: Job, nodes: dict[str, str]) -> str:
+    groups, able = f"group {', '.join(job.definition.workers)}", sum(not reason for reason in nodes.values())
+    if not nodes:
+        which = "worker that the job names" if job.definition.nodes or job.definition.order else "workers"
+        return f"no node can run the job now: {groups} has no {which}; see `peercron worker list`"
+    return f"{able or 'none'} of {counted(len(nodes), 'worker')} of {groups} can take a run now"
+
+
 def _resources(state: ClusterState, job: Job, nodes: dict[str, str]) -> Iterator[str]:
     queue, pool = job.definition.queue, job.definition.pool
     if queue:
@@ -280,11 +320,14 @@ def _resources(state: ClusterState, job: Job, nodes: dict[str, str]) -> Iterator
     elif pool:
         yield f"there is no pool {pool}, so nothing starts; `peercron pool set {pool} SIZE` creates it"
     if target := target_of(job.definition):
-        without = [m.info.name for m in state.members.values() if lacks(state, job.definition, m)]
+        without = [m.info.name for m in nodes_for(state, job.definition) if lacks(state, job.definition, m)]
         if without:
             again = "these nodes get the job only if no other eligible node is online"
             what = f"class {target}" if isinstance(job.definition.task, ClassTask) else target
-            yield f"{what} is missing on {', '.join(without)}; {again}"
-    if nodes and all(nodes.values()):
+            names = first_names(without) if job.definition.workers else ", ".join(without)
+            yield f"{what} is missing on {names}; {again}"
+    if job.definition.workers:
+        yield _workers(job, nodes)
+    elif nodes and all(nodes.values()):
         what = "no node can take another run now" if state.live_runs.get(job.uid) else "no node can run the job now"
         yield f"{what}: " + "; ".join(f"{name}: {words(reason)}" for name, reason in nodes.items())

@@ -18,6 +18,7 @@ from peercron.core.schedule.in_words import schedule_in_words
 from peercron.core.schedule.moved_slots import moved_to
 from peercron.core.schedule.slots import next_slot, slots_between, without_dates
 from peercron.core.schedule.zones import zone_named
+from peercron.core.views.history import nodes_in_words
 from peercron.units import counted, format_instant, span
 
 #: The explanation covers the minute that starts at the requested time, because users leave out the seconds.
@@ -130,7 +131,7 @@ def _outcome(row: HistoryRow, zone: str) -> str:
     why = ": ".join(part for part in (reason, row.last_line) if part)
     if row.outcome in NO_RUN_STATES:
         return f"{slot}: the job did not run: {why}"
-    where = f" on {row.nodes.replace(',', ', ')}" if row.nodes else ""
+    where = f" on {nodes_in_words(row)}" if row.nodes else ""
     if row.outcome in LIVE_RUN_STATES:
         return f"{slot}: the job is {row.outcome}{where} (run {row.run_id})"
     late_ms = row.started_ms - row.slot_ms if row.started_ms is not None and not row.manual else 0
@@ -156,6 +157,9 @@ def _cluster(at_ms: int, incidents: Sequence[Incident], zone: str) -> Iterator[s
             if incident.at_ms >= at_ms:
                 since = f"was away from {_local(since_ms, zone)} to" if since_ms is not None else "started again at"
                 yield f"node {name} {since} {when}"
+        elif incident.kind == "group" and incident.what != "pruned":
+            change = "began to lose workers" if incident.what == "incomplete" else "was complete again"
+            yield f"group {name} {change} at {when}"
         elif incident.kind == "cluster" and incident.what in _CHANGES:
             yield f"the cluster was {incident.what} at {when}"
     for name, since_ms in away.items():

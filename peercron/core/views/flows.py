@@ -13,6 +13,7 @@ from peercron.core.model.flow_states import FlowState, StepState
 from peercron.core.model.flows import Step
 from peercron.core.model.runs import Run
 from peercron.core.names import short_name
+from peercron.core.queries.history_rows import NODES_NAMED_MAX
 from peercron.core.queries.jobs_of_flow import awaited, steps_behind
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.next_flow_steps import steps_to_retry
@@ -157,7 +158,7 @@ def _add_run(view: StepView, state: ClusterState, step: Step, run: Run | None) -
     if run is not None:
         started_ms, tries = start_of_run(state, run), attempts_of(state, run)
         view["started_at"], view["duration_ms"] = instant(started_ms), _duration_ms(started_ms, run.finished_ms)
-        view["nodes"] = list(dict.fromkeys(name_of(state, attempt.member) for attempt in tries))
+        view["nodes"] = list(dict.fromkeys(name_of(state, attempt.member) for attempt in tries))[:NODES_NAMED_MAX]
         view["attempts"] = max((attempt.n for attempt in tries), default=0)  # each shard counts its attempts from 1
     elif (entry := find_entry(state, step.run_id)) is not None:
         view["nodes"], view["attempts"] = [name_of(state, entry.member)] if entry.member else [], entry.attempts

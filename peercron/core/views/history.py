@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
+from peercron.core.queries.history_rows import named_nodes
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
 from peercron.core.views.json_rows import instant
+from peercron.core.views.name_lists import first_names
 
 if TYPE_CHECKING:
     from peercron.api.history import EndedRun
@@ -26,10 +28,17 @@ def run_of_row(row: HistoryRow) -> Run:
     )
 
 
+def nodes_in_words(row: HistoryRow, separator: str = ", ") -> str:
+    """Return the nodes of a row for a sentence. Of a row that does not name all, only a few are given."""
+    names, others = named_nodes(row.nodes)
+    return first_names(names, len(names) + others) if others else separator.join(names)
+
+
 def history_view(row: HistoryRow, now_ms: int) -> EndedRun:
     """Return the JSON of a row. `took_ms` of a live run is the time since its start."""
     is_live = row.outcome in LIVE_RUN_STATES
     ended_ms = now_ms if is_live else row.ended_ms
+    names, others = named_nodes(row.nodes)
     return {
         "id": row.run_id,
         "job": row.job_key,
@@ -40,7 +49,8 @@ def history_view(row: HistoryRow, now_ms: int) -> EndedRun:
         "reason": words(row.reason),
         "reason_code": outcome_code(row.outcome, row.reason),
         "attempts": row.attempts,
-        "nodes": row.nodes.split(",") if row.nodes else [],
+        "nodes": names,
+        "more_nodes": others,
         "exit_code": row.exit_code,
         "started_at": instant(row.started_ms),
         "finished_at": None if is_live else instant(row.ended_ms),

@@ -12,19 +12,28 @@ from peercron.core.model.members import Member
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import LIVE_RUN_STATES, Attempt, LedgerEntry, Run, RunState
 from peercron.core.placement.modes.turns import turn_order
-from peercron.core.placement.shard_actions import live_shards, member_of_shard
+from peercron.core.placement.shard_actions import shard_id
 from peercron.core.queries.disconnected_attempts import disconnected_on, is_disconnected
 from peercron.core.queries.incoming_payloads import payload_of
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_flows import flow_of_slot
 from peercron.core.queries.pauses import shown_end_ms
 from peercron.core.queries.queue_item_runs import item_of
-from peercron.core.queries.runs import find_entry, find_run, last_entry, run_of_shard
+from peercron.core.queries.runs import find_entry, find_run, last_entry
 from peercron.core.reasons import code_of, words
 from peercron.core.reasons.outcomes import attempt_code, outcome_code
 from peercron.core.schedule.moved_slots import upcoming_slot_of
 from peercron.core.schedule.slots import ScheduleError
 from peercron.core.views.disconnected_attempts import disconnection, earliest_move_ms
+from peercron.core.views.shard_summaries import (
+    ERROR_CHARS_MAX,
+    FAILED_STATES,
+    ShardRow,
+    is_cut_off,
+    last_unindented_line,
+    shard_rows,
+    shard_summary,
+)
 
 if TYPE_CHECKING:
     from peercron.api import jobs as jobs_api
@@ -32,6 +41,8 @@ if TYPE_CHECKING:
     from peercron.api.runs import AttemptView, PayloadView, RunView, ShardView
 
 
+#: The JSON of a run lists at most this many shards, and as many absent nodes. Only runs on workers can have more.
+SHARDS_LISTED = 64
 #: The Unix epoch. It is a naive datetime, because `isoformat` would otherwise append "+00:00" to each timestamp.
 _EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001
 
@@ -118,26 +129,44 @@ def _add_shards(view: RunView, state: ClusterState, run: Run) -> None:
     if run.parent:
         view["parent"], view["shard"] = run.parent, run.shard
     elif run.shards or run.id in state.contests:
-        shards = [*(run_of_shard(run, shard) for shard in run.ended), *live_shards(state, run)]
-        view["shards"] = [_shard_view(state, shard) for shard in sorted(shards, key=lambda shard: shard.shard)]
+        rows = shard_rows(state, run)
+        listed = rows if len(rows) <= SHARDS_LISTED else sorted(_most_notable(state, rows), key=lambda row: row.n)
+        view["shards"] = [shard_view(state, run, row) for row in listed]
+        view["shard_summary"] = shard_summary(state, run, rows)
+        starts = (attempt.started_ms for row in rows for attempt in row.attempts if attempt.started_ms is not None)
+        view["started_at"] = instant(min(starts, default=None))
         view["asked"] = [name_of(state, member_id) for member_id in state.contests.get(run.id, ())]
         if run.absent:
-            view["absent"] = [{"node": name, "reason": words(why)} for name, why in run.absent]
+            view["absent"] = [{"node": name, "reason": words(why)} for name, why in run.absent[:SHARDS_LISTED]]
         if run.barrier_by_ms:
             view["barrier_opened_at"] = instant(run.opened_ms or None)
 
 
-def _shard_view(state: ClusterState, shard: Run) -> ShardView:
-    last = shard.attempts[-1] if shard.attempts else None
-    return {
-        "id": shard.id,
-        "n": shard.shard,
-        "node": name_of(state, member_of_shard(shard)),
-        "state": shard.state.value,
-        "reason": _reason(state, shard),
-        "reason_code": outcome_code(shard.state, shard.reason),
+def _most_notable(state: ClusterState, rows: list[ShardRow]) -> list[ShardRow]:
+    """Return SHARDS_LISTED shards: disconnected ones first, then failed ones, then running ones."""
+
+    def rank(row: ShardRow) -> tuple[bool, bool, bool]:
+        return not is_cut_off(state, row), row.state not in FAILED_STATES, row.state is not RunState.RUNNING
+
+    return sorted(rows, key=rank)[:SHARDS_LISTED]
+
+
+def shard_view(state: ClusterState, run: Run, row: ShardRow) -> ShardView:
+    """Return the JSON of a shard of this run."""
+    last, id_ = row.attempts[-1] if row.attempts else None, shard_id(run.id, row.n)
+    live = state.runs.get(id_) if row.state in LIVE_RUN_STATES else None
+    view: ShardView = {
+        "id": id_,
+        "n": row.n,
+        "node": name_of(state, row.member),
+        "state": row.state.value,
+        "reason": _reason(state, live) if live is not None else words(row.reason),
+        "reason_code": outcome_code(row.state, row.reason),
         "attempt": _attempt_view(state, last) if last is not None else None,
     }
+    if last is not None and row.state in FAILED_STATES and (error := last_unindented_line(last.output_tail)):
+        view["error"] = error[:ERROR_CHARS_MAX]
+    return view
 
 
 def find_run_view(state: ClusterState, run_id: str) -> RunView | None:

@@ -13,6 +13,7 @@ from heapq import heappop, heappush, merge
 from types import MappingProxyType
 
 from peercron.core.apply import apply
+from peercron.core.apply.workers.rows import store
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
 from peercron.core.commands import Command
@@ -27,9 +28,11 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.model.runs import NO_RUN_STATES, Attempt, AttemptState, LedgerEntry, Run
 from peercron.core.model.slice_mode import is_leaderless
+from peercron.core.model.workers import Worker
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.packed_runs import unpack_entry
 from peercron.core.queries.runs import runs_of
+from peercron.core.queries.workers import worker_named
 from peercron.core.reasons import words
 from peercron.core.reconciler.assignments import assignments
 from peercron.core.reconciler.attempts import (
@@ -47,6 +50,9 @@ from peercron.core.reconciler.slice_mode import LocalNode, SlicePlan, StartSlot,
 from peercron.core.reconciler.slice_mode import decide as decide_slices
 from peercron.core.schedule.slice_mode import slice_at
 from peercron.core.schedule.slots import next_slot
+
+#: Number of workers in each group of a simulated jobs.toml.
+SIMULATED_WORKERS = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,21 +83,33 @@ def simulated_cluster(
     state = ClusterState()
     for name in nodes:
         apply(state, OpenSession(MemberInfo(name, name, f"{name}:7400", f"{name}:8400", level=LEVEL), 1), now_ms)
+    _add_workers(state, definitions, now_ms)
     days: list[Command] = [SetCalendar(name, rules) for name, rules in calendars.items()]
     for command in (*days, ApplyJobs(definitions)):
         verdict = apply(state, command, now_ms)
         if isinstance(verdict, Refused):
             raise ValueError(words(verdict.detail))  # noqa: TRY004 - the jobs are invalid, not a type
     for uid, job in state.jobs.items():
-        for name in nodes if job.definition.checks else ():
+        for name in (state.workers if job.definition.workers else nodes) if job.definition.checks else ():
             passing = tuple([HealthReport(uid, check.name, name, well=True) for check in job.definition.checks])
             apply(state, ReportHealth(name, 1, passing), now_ms)
     return state
 
 
+def _add_workers(state: ClusterState, definitions: tuple[Definition, ...], now_ms: int) -> None:
+    """Give each group of the jobs the workers that they name, or else SIMULATED_WORKERS workers."""
+    for definition in definitions:
+        for group in definition.workers:
+            made_up = [f"{group}-{n + 1}" for n in range(SIMULATED_WORKERS)]
+            for name in definition.order or definition.nodes or made_up:
+                if name not in state.workers and name not in state.members:
+                    store(state, Worker(MemberInfo(name, name, "", "", level=LEVEL), 1, True, now_ms, group=group))
+
+
 def take_offline(state: ClusterState, node: str) -> bool:
     """Take a node offline. Returns False if there is no such node."""
     member = next((member for member in state.members.values() if member.info.name == node), None)
+    member = member or worker_named(state, node)
     if member is None:
         return False
     apply(state, ExpireSession(member.info.id, member.session), state.now_ms)
@@ -196,9 +214,12 @@ class _Simulation:
                 self._planner.settle(command, apply(self._state, command, now_ms))
                 if isinstance(command, Fire):
                     yield from self._slots_without_run(command, now_ms)
-            instructions = [
-                (member, what) for member in self._state.members.values() for what in self._instructions(member)
+            workers = self._state.workers
+            nodes = [
+                *self._state.members.values(),
+                *(workers[id_] for id_ in self._state.live_attempts if id_ in workers),
             ]
+            instructions = [(member, what) for member in nodes for what in self._instructions(member)]
             for member, instruction in instructions:
                 yield from self._carry_out(member, instruction, now_ms)
             moved = bool(commands or instructions)

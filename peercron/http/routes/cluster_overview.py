@@ -20,6 +20,7 @@ from peercron.http.request_parameters import fresh_state
 from peercron.http.routes.events import event_view
 from peercron.http.routes.locks import lock_view
 from peercron.http.routes.queues import queue_view
+from peercron.http.routes.status import status_with_workers
 from peercron.node.cooperative_iteration import iterate_cooperatively
 
 #: Finding the next slots means a search through all jobs, so its result is reused for this time.
@@ -60,7 +61,7 @@ async def overview(request: web.Request, query: api.OverviewQuery) -> api.Overvi
     slots = await request.app[NEXT_SLOTS].soonest(state, request.app[CLOCK].monotonic())
     return {
         "at": views.instant(request.app[CLOCK].wall_ms()),
-        "status": node_of(request).status(),
+        "status": status_with_workers(node_of(request)),
         "counts": _counts(state),
         "runs": _live_attempts(state, limit),
         "coming": [{"job": key, "at": views.instant(at_ms)} for at_ms, key in slots[:limit]],

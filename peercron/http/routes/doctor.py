@@ -19,6 +19,8 @@ from peercron.core.doctor.jobs import of_full_nodes, of_job, of_waiting
 from peercron.core.doctor.members import of_cluster, of_members
 from peercron.core.doctor.queues_and_locks import of_lock, of_queues
 from peercron.core.doctor.stalled_runs import of_stalled_run
+from peercron.core.doctor.workers import of_group
+from peercron.core.queries.workers import worker_index
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.doctor.certificates import certificate_findings
 from peercron.doctor.node import node_findings
@@ -84,6 +86,9 @@ def _all_findings(node: NodePort, now_ms: int, *, whole_cluster: bool) -> Iterat
         return
     state, status = node.state, node.status()
     yield from [*of_cluster(status, state), *of_members(status, state, now_ms)]
+    for group in sorted(worker_index(state).groups):
+        yield from list(of_group(state, group, now_ms))
+        yield None
     for uid in tuple(state.jobs):
         if (job := state.jobs.get(uid)) is not None:
             yield from [*of_job(state, job, now_ms), *of_flows(state, job, now_ms)]

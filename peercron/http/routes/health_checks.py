@@ -15,28 +15,40 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.queries import health_checks as health_rules
 from peercron.core.queries.jobs_by_topic import CHECKED
+from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.workers import nodes_for
 from peercron.core.reasons import words
 from peercron.core.views import json_rows
+from peercron.core.views.explain import WORKERS_LISTED
 from peercron.http.endpoints import serves
 from peercron.http.interfaces import node_of
 from peercron.http.request_parameters import with_namespace
+from peercron.http.response import encoded_list
 from peercron.http.routes.jobs import find_job
-from peercron.node.cooperative_iteration import list_cooperatively
 
 
 @serves(api.LIST)
 async def health(request: web.Request, query: api.OneJobQuery) -> api.HealthList:
-    """List the health checks of all jobs, with a result for each node that may run the job. ?job= selects one job."""
+    """List the health checks of all jobs, with a result for each node that may run the job. ?job= selects one job.
+
+    Without ?job=, a job with `workers` has results of at most 32 workers: first those on which a check does not pass.
+    """
     state = node_of(request).state
     if query.job is None:
         jobs = [state.jobs[uid] for uid in state.listening.get(CHECKED, ())]
     else:
         jobs = [find_job(state, with_namespace(query.job))]
-    return {"health": await list_cooperatively(row for job in jobs for row in _check_views(state, job))}
+    most = WORKERS_LISTED if query.job is None else None
+    return {"health": await encoded_list(row for job in jobs for row in _check_views(state, job, most))}
 
 
-def _check_views(state: ClusterState, job: Job) -> Iterator[api.Health]:
-    members = [member for member in state.members.values() if placement.may_run(state, member, job.definition)]
+def _check_views(state: ClusterState, job: Job, workers_max: int | None) -> Iterator[api.Health]:
+    definition = job.definition
+    members = [member for member in nodes_for(state, definition) if placement.may_run(state, member, definition)]
+    if definition.workers and workers_max is not None:
+        members = sorted(members, key=lambda each: not health_rules.health_problem(state, definition, each))[
+            :workers_max
+        ]
     for member in members:
         for check in job.definition.checks:
             yield _check_view(state, job, check, member)
@@ -54,7 +66,7 @@ def _check_view(state: ClusterState, job: Job, check: Check, member: Member) -> 
         "since": json_rows.instant(max((each.since_ms for each in observations.values()), default=None)),
         "observers": [
             {
-                "node": state.members[observer].info.name,
+                "node": name_of(state, observer),
                 "well": observation.well,
                 "since": json_rows.instant(observation.since_ms),
                 "detail": observation.detail,

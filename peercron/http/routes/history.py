@@ -10,12 +10,15 @@ from aiohttp import web
 
 from peercron.api import history as api
 from peercron.api.parameters import instant_ms
+from peercron.api.runs import states_of
 from peercron.background.activity_report import report_since
 from peercron.background.history_copier import ALWAYS_MS, copy_page
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import LIVE_RUN_STATES, RunState
-from peercron.core.queries.history_rows import row_of_run
+from peercron.core.queries.history_rows import marks_of_node, row_of_run
+from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.runs import attempts_of
 from peercron.core.views.history import history_view
 from peercron.core.views.json_rows import instant
 from peercron.errors import Refused
@@ -55,13 +58,13 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
     the periods for which the response may lack runs. If more than `limit` runs have ended, the response has `next`.
     Give it as `after` to get the next page.
     """
-    states, after, limit, node = api.states_of(query.state), _read_place(query.after), query.limit, query.node
+    states, after, limit, node = states_of(query.state), _read_place(query.after), query.limit, query.node
     jobs = [] if query.job is None else [with_namespace(query.job)]
     state, history, now = await fresh_state(request), node_of(request).history, now_ms(request)
     since_ms, until_ms = start_ms(request, query.since), instant_ms(query.until, now)
     wants_live = after is None and until_ms >= now and (not states or states & LIVE_RUN_STATES)
     live = await _live_rows(state, states, jobs, node, limit) if wants_live else []
-    window = Window(since_ms, until_ms, states - LIVE_RUN_STATES, jobs, node)
+    window = Window(since_ms, until_ms, states - LIVE_RUN_STATES, jobs, marks_of_node(state, node))
 
     def question(connection: sqlite3.Connection) -> tuple[Page, list[api.MissingTime], list[Incident]]:
         page = Page([], None)
@@ -130,9 +133,8 @@ async def _live_rows(
         run = state.runs.get(run_id)
         if run is None or run.parent or (states and run.state not in states) or (jobs and run.job_key not in jobs):
             continue
-        row = row_of_run(state, run)
-        if node in ("", *row.nodes.split(",")):
-            rows.append(row)
+        if not node or any(name_of(state, attempt.member) == node for attempt in attempts_of(state, run)):
+            rows.append(row_of_run(state, run))
             if len(rows) == limit:
                 break
     return rows

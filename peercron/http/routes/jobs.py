@@ -327,7 +327,7 @@ async def job_runs(request: web.Request, query: api.RunsOfJobQuery) -> RunList:
     """List the live runs of a job (newest first), then its ended runs (last ended first)."""
     state = node_of(request).state
     runs = runs_of(state, find_job(state, job_key(request)).uid)
-    return {"runs": [json_rows.run_view(state, run) for run in islice(runs, query.limit)]}
+    return {"runs": await encoded_list(json_rows.run_view(state, run) for run in islice(runs, query.limit))}
 
 
 @serves(api.READ_LEDGER)

@@ -13,6 +13,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.members import ConfirmDown, DrainMember, Invite, Uninvite
 from peercron.core.model.members import Role
 from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.workers import worker_named
 from peercron.core.views import json_rows
 from peercron.errors import Refused
 from peercron.http.commit import commit, record_change
@@ -141,6 +142,9 @@ def require_member(state: ClusterState, word: str) -> str:
 
 
 def _unknown_member(state: ClusterState, word: str) -> Refused:
+    if (worker := state.workers.get(word) or worker_named(state, word)) is not None:
+        commands = f"peercron worker drain|undrain|remove|confirm-down {worker.info.name}"
+        return Refused("not_found", f"{word} is a worker, not a member; use /v1/workers, or: {commands}")
     names = sorted(name_of(state, id_) for id_ in state.seats or state.members)
     return Refused("not_found", f"member {word} does not exist; the members are {', '.join(names)}")
 

@@ -21,9 +21,11 @@ from peercron.core.model.runs import Run
 from peercron.core.names import short_name
 from peercron.core.queries import runs as run_queries
 from peercron.core.queries.incoming_payloads import payload_of
+from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
 from peercron.core.views import json_rows
 from peercron.core.views.history import run_of_row
+from peercron.core.views.shard_summaries import shard_rows
 from peercron.errors import ConfigError, Problem, Refused, RunNotFound
 from peercron.http.auth import authenticate_attempt, catch_up_for_attempt
 from peercron.http.body_fields import read_fields
@@ -42,6 +44,7 @@ from peercron.node.history_queries import find_old_run
 #: A run, preceded by its pagination cursor. The list of one job's runs has no pages, so its cursors are None.
 Listed = tuple[run_queries.Place | None, Run]
 _PLACE = re.compile(r"(-1|[0-9]{1,15})~([0-9]{1,15})~(.{1,99})")
+_SHARD_NUMBER = re.compile(r"[0-9]{1,9}")
 
 
 @serves(api.LIST)
@@ -77,11 +80,11 @@ def _read_place(text: str | None) -> run_queries.Place | None:
     return run_queries.Place(int(found[1]), int(found[2]), found[3])
 
 
-def _runs_of(state: ClusterState, key: str) -> list[Run]:
+def _runs_of(state: ClusterState, key: str) -> Iterator[Run]:
     """Return the runs of the job with this key, and of deleted jobs that had the same key."""
     deleted = [uid for uid, deleted_key in reversed(state.deleted_jobs.items()) if deleted_key == key]
     uids = [state.job_uids[key], *deleted] if key in state.job_uids else deleted
-    return [run for uid in uids for run in run_queries.runs_of(state, uid)]
+    return (run for uid in uids for run in run_queries.runs_of(state, uid))
 
 
 def _choose(runs: Iterator[Listed], run_state: str | None, limit: int) -> Iterator[Listed | None]:
@@ -108,6 +111,35 @@ async def get_run(request: web.Request, _: NoQuery) -> api.RunView:
     if old is None:
         raise RunNotFound(run_id)
     return json_rows.run_view(node.state, run_of_row(old))
+
+
+@serves(api.LIST_SHARDS)
+async def list_shards(request: web.Request, query: api.ShardsQuery) -> api.ShardList:
+    """List the shards of a run that the cluster keeps in full. ?state= takes one or more states, separated by commas.
+
+    If there are more shards than `limit`, the response has `next`. Give it as `after` to get the next page.
+    """
+    if query.after is not None and not _SHARD_NUMBER.fullmatch(query.after):
+        raise BadRequest("query.after", f"{query.after!r:.80}: must be the `next` of the previous page")
+    state, run_id = await fresh_state(request), request.match_info["id"]
+    run = run_queries.find_run(state, run_id)
+    if run is None:
+        if run_queries.find_entry(state, run_id) is not None:
+            raise Refused("not_found", f"the cluster keeps no shards of run {run_id}; see `peercron run show {run_id}`")
+        raise RunNotFound(run_id)
+    states, after = api.states_of(query.state), int(query.after or -1)
+    rows = [
+        row
+        for row in (() if run.parent else shard_rows(state, run))
+        if row.n > after
+        and (not states or row.state in states)
+        and (not query.node or name_of(state, row.member) == query.node)
+    ]
+    views = (json_rows.shard_view(state, run, row) for row in rows[: query.limit])
+    page: api.ShardList = {"shards": await encoded_list(views)}
+    if len(rows) > query.limit:
+        page["next"] = str(rows[query.limit - 1].n)
+    return page
 
 
 def started_run(state: ClusterState, run_id: str) -> api.StartedRun:

@@ -10,12 +10,14 @@ from peercron.api import cluster as api
 from peercron.api.endpoint import NoFields, NoQuery
 from peercron.api.field_types import DurationOrSeconds, millis
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
+from peercron.core.views.workers import worker_summary
 from peercron.errors import ConfigError, Problem
 from peercron.http.auth import scopes_of
 from peercron.http.commit import commit
 from peercron.http.endpoints import serves, serves_response
 from peercron.http.interfaces import node_of
 from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.node.port import NodePort
 from peercron.units import parse_instant_ms
 from peercron.wire.snapshot import DIGEST_BYTES, content, freeze
 
@@ -23,7 +25,15 @@ from peercron.wire.snapshot import DIGEST_BYTES, content, freeze
 @serves(api.STATUS)
 async def status(request: web.Request, _: NoQuery) -> api.Status:
     """Read the status of the cluster as this node sees it. Works without a leader."""
-    return node_of(request).status() | {"scopes": list(scopes_of(request))}
+    return status_with_workers(node_of(request)) | {"scopes": list(scopes_of(request))}
+
+
+def status_with_workers(node: NodePort) -> api.Status:
+    """Return the node's status with the counts of the workers. The node's own periodic checks do not need them."""
+    found = node.status()
+    if node.state.workers:
+        found["workers"] = worker_summary(node.state)
+    return found
 
 
 @serves(api.PAUSE)

@@ -13,12 +13,12 @@ export function cluster(ui) {
   return {
     line: "doctor",
     title: "Cluster",
-    kinds: ["member", "cluster"],
+    kinds: ["member", "cluster", "worker", "group"],
     load: async (signal) => {
       if (now() > at + DOCTOR_MS) [at, findings] = [now(), (await read("/v1/doctor", signal)).findings];
       return findings;
     },
-    draw: () => [section("members", members(ui, ui.live.status), adding), section("doctor", doctor(findings))],
+    draw: () => [section("members", members(ui, ui.live.status), adding), ui.live.status?.workers ? section("workers", groups(ui.live.status.workers)) : null, section("doctor", doctor(findings))],
   };
 }
 
@@ -59,6 +59,11 @@ function members(ui, status) {
     ["Actions", (row) => actions(ui, row), "buttons"],
   ];
   return table("Members", columns, status?.members || [], (row) => row.id || row.address, "none");
+}
+
+function groups({ groups: rows, counts }) {
+  const columns = [text("Group", "name"), ["Online", (row) => `${row.online} of ${row.total}`, "number"], number("Lost", "lost"), number("Stopped", "stopped"), number("Drained", "drained"), number("Running", "running")];
+  return table(`Workers: ${counts.online} of ${counts.total} online`, columns, rows, (row) => row.name, "none");
 }
 
 const SEVERE = { critical: "✕", warning: "!" };

@@ -29,6 +29,7 @@ function fact(name, value) {
 export function health(status, problem) {
   if (problem) return ["✕", "unknown"];
   if (!status.leader) return ["✕", "no leader"];
+  if (status.healthy && status.workers?.counts.lost) return ["!", "degraded"];
   return status.healthy ? ["✓", "healthy"] : ["!", "degraded"];
 }
 

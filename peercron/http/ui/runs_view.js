@@ -72,7 +72,7 @@ export function table_of_runs(caption, rows, named, empty = "none yet", marked =
     ["Run", (row) => to("run", row.id)],
     ["State", (row) => ended(row.state, row.reason, disconnectedOf(row)), "last"],
     ["Scheduled for", (row) => [clock(row.scheduled_for), row.manual ? " manual" : ""]],
-    ["Node", (row) => nodesOf(row).join(", ") || "–"],
+    ["Node", (row) => (isLarge(row) ? `${row.shard_summary?.total ?? row.nodes.length + row.more_nodes} nodes` : nodesOf(row).join(", ") || "–")],
     ["Attempts", (row) => attemptsOf(row) || "–", "number"],
     ["Took", tookOf, "number"],
   ];
@@ -85,7 +85,12 @@ function nodesOf(row) {
   return row.shards ? [...new Set(row.shards.map((shard) => shard.node))].filter(Boolean) : row.attempts.slice(-1).map((attempt) => attempt.node);
 }
 
+function isLarge(row) {
+  return row.more_nodes || row.shard_summary?.total > row.shards?.length;
+}
+
 function attemptsOf(row) {
+  if (row.shard_summary) return row.shard_summary.attempts;
   return row.nodes ? row.attempts : (row.shards || []).reduce((sum, { attempt }) => sum + (attempt?.n || 0), row.attempts.length);
 }
 
@@ -192,7 +197,8 @@ function shards(row) {
     ["Token", (shard) => shard.attempt?.token ?? "–", "number"],
     ["Exit code", (shard) => shard.attempt?.exit_code ?? "–", "number"],
   ];
-  return table("Shards", columns, row.shards, (shard) => shard.id, "none yet");
+  const counts = Object.entries(row.shard_summary?.states || {}).map(([state, count]) => `${count} ${state}`);
+  return table(isLarge(row) ? `Shards: ${counts.join(", ")}. ${row.shards.length} are shown` : "Shards", columns, row.shards, (shard) => shard.id, "none yet");
 }
 
 function outputView(row, output, choose) {

@@ -12,6 +12,9 @@ const JOBS_SHOWN = 300;
 const MINUTES_SHOWN = 12;
 const FAILED = ["failed", "timed_out", "lost"];
 
+/** Members come first, and then the workers of the newest runs. */
+const LANES_MAX = 64;
+
 export function timeline(ui) {
   const chosen = new URLSearchParams(location.hash.split("?")[1] || "");
   let hours = HOURS.includes(Number(chosen.get("hours"))) ? Number(chosen.get("hours")) : 8;
@@ -29,13 +32,14 @@ export function timeline(ui) {
       return { past, next, at: now() };
     },
     draw({ past, next, at }) {
-      const nodes = [...new Set([...(ui.live.status?.members || []).map((member) => member.name), ...past.runs.flatMap((run) => run.nodes)])].filter(Boolean).sort();
+      const nodes = [...new Set([...(ui.live.status?.members || []).map((member) => member.name), ...past.runs.flatMap((run) => run.nodes)])].filter(Boolean).slice(0, LANES_MAX).sort();
       const from = past.next ? Date.parse(past.runs.at(-1).finished_at) : at - hours * HOUR_MS;
       return [
         section(
           "past",
           h("div", { class: "choosing" }, h("h1", {}, "What ran where"), HOURS.map((count) => button(count < 48 ? `${count} h` : `${count / 24} days`, "", choose(count), { "aria-pressed": String(count === hours) }))),
           past.next ? h("p", { class: "quiet" }, `Only the ${RUNS_READ} newest runs are shown.`) : null,
+          nodes.length === LANES_MAX ? h("p", { class: "quiet" }, `At most ${LANES_MAX} nodes are shown.`) : null,
           past.missing.map((each) => h("p", { class: "alarm warn" }, each.why)),
           lanes(nodes, past.runs, past.incidents, ui.live.status?.leader, from, at),
           h("p", { class: "legend" }, h("span", { class: "badge leads" }, "was the leader"), h("span", { class: "badge away" }, "was down")),

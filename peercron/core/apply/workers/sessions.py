@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core.apply.alerts.lost_workers import note_return, note_session_end, stop_missing
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.disconnected_attempts import adopt, lose_or_disconnect
 from peercron.core.apply.health_results import drop_passing_results_of_member, drop_results_of_session
@@ -11,12 +12,18 @@ from peercron.core.apply.placement_history import note_ended, note_opened
 from peercron.core.apply.workers.rows import forget_if_gone, rename_worker, store
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands.workers import OpenWorkerSession, RemoveWorker
-from peercron.core.limits import REMOVED_WORKERS_KEPT, WORKER_LEASE_MS_MAX, WORKER_LEASE_MS_MIN, WORKERS_MAX
+from peercron.core.commands.workers import OpenWorkerSession, RemoveOfflineWorkers, RemoveWorker
+from peercron.core.limits import (
+    REMOVED_WORKERS_KEPT,
+    WORKER_LEASE_MS_MAX,
+    WORKER_LEASE_MS_MIN,
+    WORKERS_MAX,
+    WORKERS_REMOVED_AT_ONCE,
+)
 from peercron.core.model.tokens import DIGEST_BYTES, Token
 from peercron.core.model.workers import Worker
 from peercron.core.names import is_valid_worker_id
-from peercron.core.queries.workers import worker_named
+from peercron.core.queries.workers import worker_named, workers_of
 from peercron.core.reasons import coded
 from peercron.core.validation.members import flaw_of_info
 
@@ -43,7 +50,8 @@ def open_worker_session(state: ClusterState, command: OpenWorkerSession) -> Verd
     store(state, opened)
     if known is None:
         _record_join(state, opened)
-    state.record_event("worker", "up", info.name, group=group, session=command.session, version=info.version)
+    else:
+        note_return(state, known, opened)
     note_opened(state, opened, known)
     drop_passing_results_of_member(state, info.id)
     state.lacking.pop(info.id, None)
@@ -70,8 +78,11 @@ def _is_repeated(command: OpenWorkerSession, known: Worker | None) -> bool:
 def end_session(state: ClusterState, worker: Worker) -> None:
     """End the open session of a worker."""
     info = worker.info
-    store(state, replace(worker, open=False, expired_ms=state.now_ms, stopping=False, suspect=False))
-    state.record_event("worker", "down", info.name, group=worker.group, session=worker.session)
+    ended = replace(
+        worker, open=False, expired_ms=state.now_ms, stopping=False, suspect=False, lost=not worker.stopping
+    )
+    store(state, ended)
+    note_session_end(state, ended)
     note_ended(state, worker)
     drop_results_of_session(state, info.id)
     state.lacking.pop(info.id, None)
@@ -86,16 +97,29 @@ def remove_worker(state: ClusterState, command: RemoveWorker) -> Verdict:
     if worker is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_worker", command.member)
     if not worker.removed:
+        state.record_event("worker", "left", worker.info.name, group=worker.group)
         _remove(state, worker)
     return Done(state.index, worker.info.name)
 
 
-def _remove(state: ClusterState, worker: Worker) -> None:
+@applies(RemoveOfflineWorkers)
+def remove_offline_workers(state: ClusterState, command: RemoveOfflineWorkers) -> Verdict:
+    """Remove offline workers of a group. Returns their number."""
+    offline = [worker for worker in workers_of(state, (command.group,)) if not (worker.open or worker.removed)]
+    del offline[WORKERS_REMOVED_AT_ONCE:]
+    if offline:
+        state.record_event("group", "pruned", command.group, removed=len(offline))
+    for worker in offline:
+        _remove(state, worker)
+    return Done(state.index, len(offline))
+
+
+def _remove(state: ClusterState, worker: Worker, *, is_replaced: bool = False) -> None:
     store(state, replace(worker, removed=True))
     state.removed_workers[worker.info.id] = worker.info.name
     if len(state.removed_workers) > REMOVED_WORKERS_KEPT:
         del state.removed_workers[next(iter(state.removed_workers))]
-    state.record_event("worker", "left", worker.info.name, group=worker.group)
+    stop_missing(state, worker, is_back=is_replaced)
     forget_if_gone(state, worker.info.id)
 
 
@@ -107,7 +131,8 @@ def _take_name(state: ClusterState, command: OpenWorkerSession) -> None:
     if not other.removed:
         if other.info.id in state.drained and not other.ephemeral:
             state.drained[command.info.id] = state.index
-        _remove(state, other)
+        state.record_event("worker", "left", other.info.name, group=other.group)
+        _remove(state, other, is_replaced=True)
     rename_worker(state, command.info.name, "removed")  # so that `confirm-down` can tell the two hosts apart
 
 

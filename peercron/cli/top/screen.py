@@ -11,7 +11,9 @@ from rich.text import Text
 
 from peercron.cli.members import COLUMNS
 from peercron.cli.output import Column, R, relative_time, short_duration, short_name, style_of
-from peercron.cli.top_job_list import HELP, JobList, cells_of, is_failing
+from peercron.cli.status import health_text
+from peercron.cli.top.job_list import HELP, JobList, cells_of, is_failing
+from peercron.cli.workers import GROUP_COLUMNS, counts_text
 from peercron.text.control_characters import printable
 from peercron.text.credentials import shown_address
 from peercron.units import counted, parse_instant_ms
@@ -30,6 +32,8 @@ WIDE = 100
 HEAD_LINES = 4
 #: Lines of each table besides its rows: the title and a blank line.
 TABLE_LINES = 2
+#: Maximum number of groups of workers on the screen: those with the most lost workers, and then the largest.
+GROUPS_SHOWN = 4
 #: Event fields that the column MORE omits, because other columns show them or they are of little interest.
 _HIDDEN_KEYS = ("id", "at", "kind", "what", "name", "run", "token", "reason_code")
 
@@ -48,6 +52,8 @@ def draw_to_fit(latest: tuple[str, Overview] | None, error: str, width: int, hei
         return warning or Text("connecting …")
     address, overview = latest
     members = len(overview["status"]["members"])
+    if workers := overview["status"].get("workers"):
+        members += TABLE_LINES + 1 + min(len(workers["groups"]), GROUPS_SHOWN)
     blocks = 3 if width >= WIDE else 5
     room = height - HEAD_LINES - (TABLE_LINES + members) - bool(error) - blocks * TABLE_LINES
     screen = draw(address, overview, rows=max(1, room // blocks), width=width)
@@ -108,6 +114,10 @@ def draw(address: str, overview: Overview, *, rows: int, width: int = 0) -> Rend
     if width >= WIDE:
         tables = [_side_by_side(tables[0], tables[1]), _side_by_side(tables[2], tables[3]), tables[4]]
     parts: list[RenderableType] = [*_head(address, overview), _members(overview["status"]["members"])]
+    if workers := overview["status"].get("workers"):
+        groups = sorted(workers["groups"], key=lambda group: (-group["lost"], -group["total"]))
+        counts_line = f"workers  {counts_text(workers['counts'])}, in {counted(workers['group_count'], 'group')}"
+        parts += [Text(), _line(counts_line, "bold"), _table("", GROUP_COLUMNS, groups, GROUPS_SHOWN)]
     for table in tables:
         parts += [Text(), table]
     return Group(*parts)
@@ -115,7 +125,7 @@ def draw(address: str, overview: Overview, *, rows: int, width: int = 0) -> Rend
 
 def _head(address: str, overview: Overview) -> list[RenderableType]:
     status = overview["status"]
-    health = "healthy" if status.get("healthy") else "degraded" if status["leader"] else "no leader"
+    health = health_text(status) if status.get("healthy") or status["leader"] else "no leader"
     summary = Text.assemble(
         (f"{status['cluster']}  ", "bold"),
         (health, style_of(health)),

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from peercron.api.jobs import Explanation
     from peercron.api.members import MemberView
     from peercron.api.overview import JobSummaries, JobSummary, Overview
-    from peercron.cli.top_job_list import Action, JobList
+    from peercron.cli.top.job_list import Action, JobList
     from peercron.client import Connection
 
 PATH = "/v1/overview"
@@ -135,7 +135,7 @@ class OverviewSource:
 def _print_once(options: Options, address: str, overview: Overview) -> None:
     from rich.console import Console
 
-    from peercron.cli.top_screen import draw
+    from peercron.cli.top.screen import draw
 
     colors = uses_colors(options)
     width = None if sys.stdout.isatty() else int(os.environ.get("COLUMNS") or WIDTH)
@@ -178,8 +178,8 @@ def _show_live(options: Options, source: OverviewSource, every_s: float) -> None
     from rich.console import Console
     from rich.live import Live
 
-    from peercron.cli.top_job_list import JobList
-    from peercron.cli.top_screen import draw_jobs, draw_to_fit
+    from peercron.cli.top.job_list import JobList
+    from peercron.cli.top.screen import draw_jobs, draw_to_fit
 
     poller, console, jobs, shows_jobs = _Poller(source, every_s), Console(highlight=False), JobList(), True
     with _interrupts() as interrupted, _single_keys(), Live(console=console, screen=True, auto_refresh=False) as live:
@@ -243,7 +243,7 @@ def _interrupts() -> Iterator[Event]:
 
 def _pressed_keys() -> list[str]:
     """Wait up to KEY_S for keys, and return them. If the terminal is gone, return `q`."""
-    from peercron.cli.top_job_list import keys_of
+    from peercron.cli.top.job_list import keys_of
 
     if not sys.stdin.isatty():
         Event().wait(KEY_S)

@@ -1,0 +1,19 @@
+"""The nodes of a job, as views ask for them. A job with `workers` can have thousands."""
+
+from __future__ import annotations
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Definition
+from peercron.core.placement.eligibility import ineligibility
+from peercron.core.queries.workers import nodes_for, worker_index
+
+
+def has_eligible(state: ClusterState, definition: Definition) -> bool:
+    """Return whether a node can run the job now. Unlike `eligible`, this stops at the first one."""
+    if state.stage is not None and state.stage.ending:
+        return False
+    if not definition.workers:
+        return any(not ineligibility(state, definition, member) for member in nodes_for(state, definition))
+    available = worker_index(state).available
+    workers = (state.workers[id_] for group in definition.workers for id_ in available.get(group, ()))
+    return any(not ineligibility(state, definition, worker) for worker in workers)
