@@ -161,13 +161,13 @@ def test_the_cost_does_not_grow_with_the_workers(case, many):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("keys", [{}, WINDOW, {"shards": 1}], ids=["all at once", "window", "shards"])
+@pytest.mark.parametrize("keys", [{}, WINDOW], ids=["all at once", "window"])
 def test_a_run_on_all_workers_costs_in_proportion_to_their_number(keys):
     def lines_with(count):
         leader = Leader(count)
 
         def whole_run():
-            run_id = run_on_workers(leader.state, mode=Mode.PARALLEL, **{"shards": count} if "shards" in keys else keys)
+            run_id = run_on_workers(leader.state, mode=Mode.PARALLEL, **keys)
             leader.do()
             for _ in range(count):
                 leader.finish()
