@@ -85,8 +85,8 @@ class VoterSearch:
 
     def check(self, url: str, rejected: wire.Rejected, lease_s: float) -> None:
         """Raise an error if the worker must exit because of this message; see `find`."""
-        # A worker that is at work does not give up because one address leads to a cluster with other settings.
-        is_certain = not self._was_welcomed or rejected.code in (wire.UNAUTHORIZED, wire.REMOVED)
+        # A worker that is at work does not give up because one address leads to a node with other settings.
+        is_certain = not self._was_welcomed or rejected.code == wire.REMOVED
         if not rejected.retry and is_certain and rejected.code != wire.OTHER_CLUSTER:
             raise Refused(rejected.code, f"{url} refuses this worker: {rejected.reason}")
         if rejected.code != wire.SESSION_IN_USE:

@@ -143,7 +143,8 @@ def _report(node: int, results: int) -> None:
 
 def main() -> None:
     # Import the modules of a node before the first fork. Otherwise each fork would import them again.
-    import peercron.daemon.run  # noqa: F401
+    import peercron.daemon.run
+    import peercron.daemon.run_worker  # noqa: F401
     from peercron.cli import main as run_peercron
 
     namespace = _serve(socket.socket(fileno=int(sys.argv[1])))
