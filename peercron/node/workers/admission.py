@@ -24,8 +24,6 @@ from peercron.node.workers.connections import Origin
 from peercron.wire import worker_messages as codes
 from peercron.wire.worker_messages import Expired, Hello, Rejected
 
-#: The largest session number. The history file and JSON readers must be able to hold it.
-SESSION_MAX: Final = (1 << 63) - 1
 REASON_CHARS_MAX: Final = 1_000
 NEW_TOKEN: Final = "create one with `peercron token create NAME --scope worker --group GROUP`, and give --token-file"
 WAS_REMOVED: Final = Rejected(
@@ -132,8 +130,8 @@ def session_for(
     if known is not None and is_open and (not known.info.place or known.info.place != hello.info.place):
         reason = "this worker has an open session on another host, or from before a reboot; that session must expire"
         return Rejected(codes.SESSION_IN_USE, reason, retry=True, term=term)
-    if hello.session > SESSION_MAX or not hello.key:
-        return Rejected(Refusal.INVALID, f"a worker needs a key, and a session number up to {SESSION_MAX}", retry=False)
+    if not hello.key:
+        return Rejected(Refusal.INVALID.value, "a worker needs a key", retry=False)
     live = state.live_attempts.get(hello.info.id, {})
     command = OpenWorkerSession(
         replace(hello.info, address="", http=""),

@@ -27,6 +27,7 @@ from peercron.core.limits import (
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState
 from peercron.core.model.workers import Worker
+from peercron.core.queries.health_checks import is_probed_by_members
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.runs import find_run
 from peercron.execution.flow_result_files import parse_result
@@ -148,8 +149,8 @@ def _is_news(state: ClusterState, worker: Worker, report: HealthReport) -> bool:
     if job is None or worker.group not in job.definition.workers:
         return False
     known = state.health.get(job.uid, {}).get((report.check, report.subject, report.subject))
-    is_check = any(check.name == report.check for check in job.definition.checks)  # members run the probes of triggers
-    return is_check and (known is None or known.well != report.well)
+    checks = job.definition.checks if is_probed_by_members(job.definition) else job.definition.watched
+    return any(check.name == report.check for check in checks) and (known is None or known.well != report.well)
 
 
 def _invalid(state: ClusterState, why: str) -> Refused:
