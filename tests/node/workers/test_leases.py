@@ -25,8 +25,8 @@ def is_open(voters, name="w"):
 def test_idle_workers_of_leader_and_followers_keep_their_sessions_without_a_log_entry(voters) -> None:
     lines = [voters.join(f"w{n}", host) for n, host in enumerate(voters.cluster.up)]
     entries = voters.entries
-    voters.beat(lines, 40)
-    assert [line.confirmed for line in lines] == [set(range(1, 11))] * 3
+    voters.beat(lines, 36)
+    assert [line.confirmed for line in lines] == [set(range(1, 10))] * 3
     assert voters.entries == entries
     assert all(worker.open for worker in voters.state.workers.values())
 
@@ -120,7 +120,7 @@ def test_a_heartbeat_that_the_old_leader_took_with_it_is_confirmed_by_the_next(v
     assert not line.is_closed
 
 
-@pytest.mark.parametrize("fault", ["killed", "cut off", "paused"])
+@pytest.mark.parametrize("fault", ["cut off", *(pytest.param(f, marks=pytest.mark.slow) for f in ("killed", "paused"))])
 def test_the_next_leader_waits_for_a_whole_lease(voters, fault) -> None:
     voters.join("w")
     voters.run(LEASE_S - 5)

@@ -65,15 +65,8 @@ def test_a_malformed_end_becomes_a_failure_and_a_wrong_clock_does_not(single) ->
 
     assert checked() == good
     assert checked(started_ms=NEVER_STARTED).started_ms == NEVER_STARTED
-    results = (
-        "[1]",
-        "a=b",
-        "{",
-        '{"a":NaN}',
-        '{"a":"\\ud800"}',
-        '{"a":' * 3_000,
-        f'{{"a":"{"x" * RESULT_BYTES_MAX}"}}',
-    )
+    too_long = '{"a":"' + "x" * RESULT_BYTES_MAX + '"}'
+    results = ("[1]", "a=b", "{", '{"a":NaN}', '{"a":"\\ud800"}', '{"a":' * 3_000, too_long)
     for changes in (
         *({"result": result} for result in results),
         *({name: value} for name in ("finished_ms", "started_ms", "cpu_ms", "peak_bytes") for value in (-2, 2**63)),
