@@ -16,7 +16,7 @@ from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.members import DrainMember
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.pools import SetPool
-from peercron.core.commands.runs import CancelRun, RunJob
+from peercron.core.commands.runs import CancelRun, PlaceRun, RunJob
 from peercron.core.commands.workers import RemoveWorker, WorkerReport
 from peercron.core.limits import WORKERS_MAX
 from peercron.core.model.health_results import HealthReport
@@ -25,7 +25,7 @@ from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.workers import with_room
-from tests.core.builders import NOW, done, finished, put, run_row, started
+from tests.core.builders import NOW, done, finished, put, refused, run_row, started
 from tests.core.random_commands import CHECKS
 from tests.core.worker_builders import by_worker, expiry, hosts, opening, run_on_workers, with_workers
 
@@ -123,6 +123,16 @@ def shard_behind_full_workers(leader):
     return leader.finish
 
 
+def commands_after_the_end(leader):
+    run_on_workers(leader.state, mode=Mode.PARALLEL)
+    leader.do()
+    shard = leader.running()
+    while leader.state.live_attempts:
+        leader.finish()
+    late = (PlaceRun(shard.id), finished(shard), by_worker(shard, finished(shard)))
+    return lambda: [refused(leader.state, command) for command in late]
+
+
 def sessions(leader):
     state = leader.state
     uid = put(state, trigger=ManualTrigger(), workers=("web",), checks=CHECKS[1:]).uid
@@ -149,6 +159,7 @@ CASES = {
     "shard with a lock": one_shard(Leader.finish, lock="default/m"),
     "run behind full workers": run_behind_full_workers,
     "shard behind full workers": shard_behind_full_workers,
+    "commands after the end": commands_after_the_end,
     "sessions": sessions,
 }
 

@@ -30,6 +30,7 @@ from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL
 from peercron.core.placement.shard_actions import at_barrier, does_work_of_slot, substitute_for
 from peercron.core.queries import retries
 from peercron.core.queries.capacity import count_as_started, release
+from peercron.core.queries.counted_shards import find_for_report
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.packed_runs import is_of, pack_run
 from peercron.core.queries.retries import due_ms
@@ -199,7 +200,7 @@ def stale_attempt(state: ClusterState, run_id: str, token: int) -> Refused:
 
 def _note_late_result(state: ClusterState, command: AttemptFinished) -> None:
     """If the attempt was recorded as lost, note the result that its node has reported too late."""
-    run = find_run(state, command.run_id)
+    run = find_for_report(state, command.run_id)
     if run is None or command.outcome is AttemptState.LOST:
         return
     for at, attempt in enumerate(run.attempts):

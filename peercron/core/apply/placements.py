@@ -15,6 +15,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.missing_job_classes import class_missing_everywhere
 from peercron.core.queries.capacity import ROOM_LEVEL, awaited_members
+from peercron.core.queries.counted_shards import COUNTS_LEVEL
 from peercron.core.queries.locks import blocks_free_lock, must_join_lock_queue
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import shortened
@@ -47,7 +48,9 @@ def place_run(state: ClusterState, command: PlaceRun) -> Verdict:
 
     If all nodes that could do the work have refused the run, the run fails.
     """
-    run = find_run(state, command.run_id)
+    # Many plans can arrive for the shards of a run that has just ended. Each search would unpack all its shards.
+    is_only_live = state.level >= COUNTS_LEVEL and "#" in command.run_id
+    run = state.runs.get(command.run_id) if is_only_live else find_run(state, command.run_id)
     if run is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_run", command.run_id)
     if barrier_is_due(state, run):

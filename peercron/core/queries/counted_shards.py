@@ -7,8 +7,10 @@ from peercron.core.limits import SHARD_TAILS_KEPT, SHARDS_SHOWN_MAX
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs import find_entry, find_run
 
+#: From this feature level on, a run can have more than SHARDS_SHOWN_MAX shards.
+COUNTS_LEVEL = 4
 #: The only events of a shard in a run with many shards.
 _FAILURES = frozenset({"retrying", RunState.FAILED.value, RunState.TIMED_OUT.value, RunState.LOST.value})
 
@@ -23,6 +25,19 @@ def is_one_of_many(run: Run) -> bool:
     if not run.parent or run.shards <= SHARDS_SHOWN_MAX:
         return False
     return run.definition is None or counts_shards(run.definition)
+
+
+def find_for_report(state: ClusterState, run_id: str) -> Run | None:
+    """Return the run or shard that a node reports about, as `find_run` does, but no shard of a large ended run.
+
+    Such a report comes too late, and hundreds of them would each unpack all shards.
+    """
+    parent_id, mark, _ = run_id.partition("#")
+    if mark and state.level >= COUNTS_LEVEL and parent_id not in state.runs:
+        entry = find_entry(state, parent_id)
+        if entry is None or entry.attempts > SHARDS_SHOWN_MAX:
+            return None
+    return find_run(state, run_id)
 
 
 def has_failed_on_node(outcome: RunState, attempts: tuple[Attempt, ...]) -> bool:

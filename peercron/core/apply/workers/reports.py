@@ -11,8 +11,8 @@ from peercron.core.command_result import Refusal, Verdict, refuse
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.workers import WorkerReport
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES
+from peercron.core.queries.counted_shards import find_for_report
 from peercron.core.queries.member_names_and_sessions import has_open_session, name_of
-from peercron.core.queries.runs import find_run
 
 
 @applies(WorkerReport)
@@ -24,9 +24,7 @@ def worker_report(state: ClusterState, command: WorkerReport) -> Verdict:
         return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, name)
     if isinstance(report, ReportHealth):
         return APPLY[ReportHealth](state, replace(report, observer=worker_id, session=command.session))
-    parent_id, is_shard, _ = report.run_id.partition("#")
-    # A late result of a shard is not noted after its run has ended, because that would unpack all its shards.
-    run = find_run(state, report.run_id) if not is_shard or parent_id in state.runs else None
+    run = find_for_report(state, report.run_id)
     attempt = next((each for each in run.attempts if each.token == report.token), None) if run is not None else None
     if attempt is None or attempt.member != worker_id:
         return stale_attempt(state, report.run_id, report.token)

@@ -207,7 +207,7 @@ def test_replacing_all_replicas_loses_no_slot_and_leaves_no_row_and_no_problem()
     done(state, StopSession("new.1", 1))
     done(state, expiry(state, "new.1"))
     assert outcomes(state) == {NOW + 1_000: "succeeded"}
-    assert (state.workers, state.problems, state.removed_workers, list(state.wellness)) == ({}, {}, {}, ["id-a"])
+    assert (state.workers, state.problems, state.removed_workers, state.wellness) == ({}, {}, {}, {})
 
 
 def test_a_restore_keeps_the_workers_and_gives_them_the_runs_of_the_snapshot():
