@@ -76,6 +76,7 @@ class ShardFailures(TypedDict):
     error: the last line of their output that is not indented, with <node> for the name of each shard's own node; empty:
         they had no output, or it is not kept
     nodes: the first of their nodes
+    node_count: number of all their nodes
     example: id of the first of these shards
     """
 
@@ -84,6 +85,7 @@ class ShardFailures(TypedDict):
     error: str
     count: Count
     nodes: list[str]
+    node_count: Count
     example: str
 
 

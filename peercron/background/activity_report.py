@@ -71,7 +71,7 @@ async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
     ]
     named = {(line.what, line.name) for line in lines if line.is_wrong}
     others = await filter_cooperatively(lambda problem: not is_named(state, problem, named), state.problems.values())
-    lines += problem_lines(state, others)
+    lines += await list_cooperatively(problem_lines(state, others))
     lines += node_lines(state, found["incidents"])
     lines += unknown_lines(node.name, found["unknown"], since_ms)
     running = await filter_cooperatively(_is_running, state.runs.values())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import signal
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 
 #: How long one request waits for a run to change.
 WAIT_S = 30
+#: Pause between two reads of a run with many shards.
+LARGE_POLL_S = 1
 #: `follow_job` gets at most this many runs in one response.
 RUNS = 20
 
@@ -68,6 +71,10 @@ def _print_until_ended(options: Options, run_id: str) -> RunView:
         if run["finished_at"] is not None:
             _print_shards(options, run)
             return run
+        if summary_of_large(run):  # such a run changes all the time, and each answer costs the node much work
+            time.sleep(LARGE_POLL_S)  # noqa: TID251 - the command line has no event loop
+            run, index = _read(options, run_id)
+            continue
         run, index = _read(options, run_id, index=index, wait=f"{WAIT_S}s")
 
 

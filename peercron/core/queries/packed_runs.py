@@ -10,6 +10,7 @@ that the bytes are the same as on members of an older release.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from dataclasses import fields
 from functools import cache
@@ -21,6 +22,9 @@ from typing import Any
 from peercron.core.feature_level import default_of, late_fields
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState, Shard
 from peercron.core.stored_format import level_of_field
+
+#: The first fields of a packed run that has no attempts of its own, such as a run with shards.
+_HEAD_WITHOUT_ATTEMPTS = re.compile(rb'\["[^"\\]*",-?\d+,"(\w+)",(\d+),\[\],(\d+),')
 
 
 def pack_run(run: Run) -> bytes:
@@ -121,6 +125,14 @@ def unpack_run(job_uid: str, job_key: str, packed: bytes) -> Run:
         cancel_requested=bool(cancel_requested),
         **later,
     )
+
+
+def outcome_and_times(packed: bytes) -> tuple[RunState, int, int]:
+    """Return a packed run's outcome, and when it was created and has ended. Its shards are not read."""
+    if found := _HEAD_WITHOUT_ATTEMPTS.match(packed):
+        return RunState(found[1].decode()), int(found[2]), int(found[3])
+    _, _, state, created_ms, _, finished_ms, *_ = loads(packed)
+    return RunState(state), created_ms, finished_ms or 0
 
 
 def _frozen(value: Any) -> Any:

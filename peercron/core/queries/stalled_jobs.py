@@ -19,8 +19,9 @@ from peercron.core.model.triggers import TIMED
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.joins import job_of
 from peercron.core.queries.packed_flows import unpack_flow
+from peercron.core.queries.packed_runs import outcome_and_times
 from peercron.core.queries.retries import due_ms
-from peercron.core.queries.runs import duration_of_last_run, last_ended_run, last_entry, live_runs, runs_of
+from peercron.core.queries.runs import duration_of_last_run, last_ended_run, last_entry, live_runs
 from peercron.core.queries.streaks import last_success_ms, resumed_ms
 from peercron.core.queries.unfinished_flows import Cause, cause_of, is_merged
 from peercron.core.reasons import code_of, coded
@@ -124,8 +125,8 @@ def _usual_ms(state: ClusterState, job: Job) -> int:
     if job.definition.flow.overlap is not None and job.uid in state.ended_flows:
         flows = [unpack_flow(packed).flow for packed in state.ended_flows[job.uid][-3:]]
         return median_low([flow.ended_ms - flow.created_ms for flow in flows])
-    runs = [run for run in runs_of(state, job.uid) if run.state is RunState.SUCCEEDED]
-    return median_low([(run.finished_ms or 0) - run.created_ms for run in runs] or [0])
+    runs = map(outcome_and_times, state.ended_runs.get(job.uid, ()))
+    return median_low([end_ms - begin_ms for outcome, begin_ms, end_ms in runs if outcome is RunState.SUCCEEDED] or [0])
 
 
 def is_excused(state: ClusterState, job: Job) -> bool:

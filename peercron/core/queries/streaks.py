@@ -10,8 +10,7 @@ from peercron.core.limits import JOBS_MAX, LEDGER_KEPT
 from peercron.core.model.alerts import FAILURE, TOO_SLOW, Problem, ProblemKind, Streak, problem_id
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState
-from peercron.core.queries.packed_runs import decided_ms_of, has_outcome, slot_ms_of
-from peercron.core.queries.runs import runs_of
+from peercron.core.queries.packed_runs import decided_ms_of, has_outcome, outcome_and_times, slot_ms_of
 
 #: A job is flapping if its last FLAPPING_WINDOW outcomes have FLAPPING_CHANGES changes between success and failure.
 FLAPPING_WINDOW: Final = 10
@@ -52,10 +51,10 @@ def last_success_ms(state: ClusterState, job: Job) -> int:
     if len(entries) < _ENTRIES_KEPT_MIN:
         return 0
     oldest_ms = 0
-    for run in runs_of(state, job.uid):  # skipped slots push out ledger entries, but no ended runs
-        if run.state is RunState.SUCCEEDED:
-            return run.finished_ms or 0
-        oldest_ms = run.finished_ms or 0
+    for packed in reversed(state.ended_runs.get(job.uid, ())):  # skipped slots push out ledger entries, but no runs
+        outcome, _, oldest_ms = outcome_and_times(packed)
+        if outcome is RunState.SUCCEEDED:
+            return oldest_ms
     failing = problem_of(state, ProblemKind.FAILED, job.key)
     return min(decided_ms_of(entries[0]), oldest_ms, failing.since_ms if failing is not None else oldest_ms)
 

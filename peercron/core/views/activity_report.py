@@ -15,15 +15,15 @@ from peercron.core.model.alerts import COUNTED, OF_JOBS, Problem, ProblemKind
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.message_queues import DEAD_LETTER_SUFFIX
-from peercron.core.model.policies import Overlap
+from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import Run
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import TIMED
 from peercron.core.names import short_name
 from peercron.core.placement.eligibility import definition_for_placement
-from peercron.core.queries.history_rows import named_nodes
 from peercron.core.queries.joins import has_schedule
 from peercron.core.queries.packed_flows import has_flow, start_of_run
+from peercron.core.queries.packed_runs import packed_rows_of
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import words
@@ -32,6 +32,7 @@ from peercron.core.views.flow_repairs import repair_of_slot
 from peercron.core.views.history import nodes_in_words
 from peercron.core.views.job_nodes import has_eligible
 from peercron.core.views.json_rows import instant
+from peercron.core.views.shard_lines import SHARDS_TOLD_MAX
 from peercron.units import span
 
 if TYPE_CHECKING:
@@ -162,9 +163,10 @@ def _repair(state: ClusterState, trouble: Trouble) -> str:
         first, last = instant(trouble.first_slot_ms), instant(trouble.last_slot_ms)
         return f"peercron job backfill {short_name(row.job_key)} --from {first} --to {last}"
     if find_entry(state, row.run_id) is not None:
-        # A run on many hosts has probably succeeded on most of them.
-        run = find_run(state, row.run_id) if named_nodes(row.nodes)[1] else None
-        return f"peercron run retry {row.run_id}" + " --failed" * (run is not None)
+        # A run with many shards has probably succeeded in most of them.
+        is_large = definition.mode is Mode.PARALLEL and row.attempts > SHARDS_TOLD_MAX
+        has_shards = is_large and any(packed_rows_of(state.ended_runs, row.run_id))
+        return f"peercron run retry {row.run_id}" + " --failed" * has_shards
     return f"peercron job run {short_name(row.job_key)}"  # the state has dropped the slot, so it cannot be retried
 
 
@@ -268,6 +270,8 @@ def _command(state: ClusterState, problem: Problem) -> str:
         return _repair_of_items(state, job.key, queue)
     if run is not None and has_flow(state, run.flow):
         return f"peercron flow retry {run.flow}"
+    if run is not None and run.shards > SHARDS_TOLD_MAX:
+        return f"peercron run retry {run.id} --failed"
     return f"peercron run retry {run.id}" if run is not None else f"peercron job explain {short_name(problem.subject)}"
 
 

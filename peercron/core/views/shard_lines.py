@@ -35,7 +35,7 @@ def group_lines(summary: ShardSummary) -> Iterator[tuple[str, str, str]]:
         cause = ": ".join(filter(None, (group["reason"], group["error"]))) or "no reason is known"
         if not group["error"] and any(other["error"] and other["reason"] == group["reason"] for other in groups):
             cause += " (no error line is kept)"
-        names = first_names(group["nodes"], group["count"]) if group["nodes"] else ""
+        names = first_names(group["nodes"], group["node_count"])
         yield f"{group['count']} {group['state'].replace('_', ' ')}", cause, names
     if others := failed_count(summary) - sum(group["count"] for group in groups):
         yield f"{others} more", "failed for other reasons", ""

@@ -101,6 +101,7 @@ def _failures(
     state: ClusterState, run: Run, failed: Sequence[ShardRow], redact: Callable[[str], str]
 ) -> list[ShardFailures]:
     groups: dict[tuple[RunState, str, str], ShardFailures] = {}
+    named: set[tuple[tuple[RunState, str, str], str]] = set()
     sentences = {reason: _shared_words(reason) for reason in {row.reason for row in failed}}
     for row in failed:
         node, tail = name_of(state, row.member), row.attempts[-1].output_tail if row.attempts else ""
@@ -116,11 +117,14 @@ def _failures(
                 "error": line,
                 "count": 0,
                 "nodes": [],
+                "node_count": 0,
                 "example": f"{run.id}#{row.n}",
             }
         group["count"] += 1
-        if node and len(group["nodes"]) < NAMES_SHOWN and node not in group["nodes"]:
-            group["nodes"].append(node)
+        if node and (key, node) not in named:
+            named.add((key, node))
+            group["node_count"] += 1
+            group["nodes"] += [node] * (len(group["nodes"]) < NAMES_SHOWN)
     # Most failures of a large run have no output in the state, so the groups with an error line tell more.
     largest = sorted(groups.values(), key=lambda group: -group["count"])[:GROUPS_MAX]
     return sorted(largest, key=lambda group: not group["error"])

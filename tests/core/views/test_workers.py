@@ -13,17 +13,33 @@ from peercron.core.commands.alerts import SetChannel
 from peercron.core.commands.members import DrainMember
 from peercron.core.commands.runs import ExtendAttempt
 from peercron.core.commands.workers import RemoveWorker
-from peercron.core.doctor.jobs import of_job
+from peercron.core.doctor.jobs import of_full_nodes, of_job
 from peercron.core.doctor.workers import TOKEN_NOTICE_MS, of_group
 from peercron.core.model.alerts import ChannelKind
-from peercron.core.model.policies import Notify
+from peercron.core.model.policies import Mode, Notify
+from peercron.core.model.runs import AttemptState
 from peercron.core.queries.history_rows import named_nodes, row_of_run
+from peercron.core.queries.packed_runs import outcome_and_times
 from peercron.core.views.explain import explain
 from peercron.core.views.json_rows import run_view
 from peercron.core.views.schedule_simulator import simulate, simulated_cluster
+from peercron.core.views.shard_lines import group_lines
 from peercron.core.views.workers import worker_summary
 from peercron.metrics.workers import worker_metrics
-from tests.core.builders import NOW, SECOND, attempt_of, cluster, definition, done, finished, job, put, run_row, started
+from tests.core.builders import (
+    NOW,
+    SECOND,
+    attempt_of,
+    cluster,
+    definition,
+    done,
+    finished,
+    job,
+    place,
+    put,
+    run_row,
+    started,
+)
 from tests.core.fleet import LOCKED, add_fleet, end_patch, start_patch
 from tests.core.worker_builders import digest_of, expiry, opening, run_on_workers, with_workers
 
@@ -54,6 +70,33 @@ def test_a_run_of_2000_shards_has_counts_and_failures_by_error_line(patched):
     assert summary["left_out_reasons"] == [{"reason": "the node is drained", "count": 1, "nodes": ["web-1999"]}]
     assert (len(view["shards"]), sum(shard["state"] != "succeeded" for shard in view["shards"])) == (64, 44)
     assert len(json.dumps(view)) < 50_000
+
+
+def test_shards_that_share_a_worker_count_it_once():
+    state = with_workers("w")
+    run_id = run_on_workers(state, mode=Mode.PARALLEL, shards=5)
+    while live := [run for run in state.runs.values() if run.live_attempt]:
+        done(state, finished(live[0], AttemptState.FAILED, reason="no"))
+        place(state)
+    assert list(group_lines(run_view(state, run_row(state, run_id))["shard_summary"])) == [("5 failed", "no", "w")]
+
+
+def test_runs_that_wait_for_a_full_group_are_reported():
+    state = with_workers("w1", "w2", runs_max=1)
+    for name in ("a1", "a2", "a3"):
+        run_on_workers(state, name)
+    place(state)
+    (finding,) = filter(None, of_full_nodes(state, NOW))
+    assert (finding.what.rpartition(": ")[2], "add workers" in finding.advice) == (
+        "the workers of group web are full",
+        True,
+    )
+
+
+def test_its_outcome_is_read_without_its_shards(patched):
+    state, run, _ = patched
+    (packed,) = state.ended_runs[run.job_uid]
+    assert outcome_and_times(packed[:100]) == (run.state, run.created_ms, run.finished_ms)
 
 
 def test_its_alert_is_one_short_message(patched):
