@@ -28,7 +28,7 @@ class EndedRun(TypedDict):
     reason_code: stable name of the reason, for programs; empty: it has none
     attempts: number of attempts
     nodes: nodes that ran the attempts; of more than 32, only 32, and those with an unsuccessful attempt first
-    more_nodes: number of the nodes that `nodes` leaves out
+    more_nodes: number of the nodes that `nodes` leaves out; missing: none
     took_ms: from the start of the first attempt to the end of the run, or up to now; null: no start is known
     flow: id of the flow to which it belongs; empty: none
     last_line: the last line of the output, if the run did not succeed

@@ -39,7 +39,7 @@ def history_view(row: HistoryRow, now_ms: int) -> EndedRun:
     is_live = row.outcome in LIVE_RUN_STATES
     ended_ms = now_ms if is_live else row.ended_ms
     names, others = named_nodes(row.nodes)
-    return {
+    view: EndedRun = {
         "id": row.run_id,
         "job": row.job_key,
         "slot": row.slot_ms,
@@ -50,7 +50,6 @@ def history_view(row: HistoryRow, now_ms: int) -> EndedRun:
         "reason_code": outcome_code(row.outcome, row.reason),
         "attempts": row.attempts,
         "nodes": names,
-        "more_nodes": others,
         "exit_code": row.exit_code,
         "started_at": instant(row.started_ms),
         "finished_at": None if is_live else instant(row.ended_ms),
@@ -60,3 +59,6 @@ def history_view(row: HistoryRow, now_ms: int) -> EndedRun:
         "cpu_ms": row.cpu_ms,
         "peak_bytes": row.peak_bytes,
     }
+    if others:
+        view["more_nodes"] = others
+    return view
