@@ -70,6 +70,7 @@ def test_clusters_of_one_and_two_lose_no_write(members: int) -> None:
 
 
 @pytest.mark.parametrize(("faults", "members"), [("pakdc", 3), ("pakdcl", 3), ("pakdclft", 5)])
+@pytest.mark.slow
 def test_the_same_runs_fail_without_the_checks_around_pysyncobj(faults: str, members: int) -> None:
     lost = diverged = 0
     for result in runs(faults, members, SEEDS[members], replica_type=Unguarded, journal_type=UnguardedJournal):

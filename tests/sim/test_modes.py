@@ -57,10 +57,12 @@ def test_each_job_mode_keeps_its_promises(family: str) -> None:
 
 
 @pytest.mark.parametrize(("seed", "family", "seconds"), FOUND)
+@pytest.mark.slow
 def test_seeds_that_once_found_a_bug_find_none(seed: int, family: str, seconds: float) -> None:
     assert run(replace(plan_of(seed, seconds=seconds, work="modes"), families=(family,))).findings == []
 
 
+@pytest.mark.slow
 def test_all_job_modes_keep_their_promises_together() -> None:
     result = run(plan_of(0, seconds=SECONDS, work="modes"))
     assert result.findings == []

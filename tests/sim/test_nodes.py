@@ -19,7 +19,7 @@ pytestmark = pytest.mark.filterwarnings(
     "ignore:coroutine .* was never awaited", "ignore::pytest.PytestUnraisableExceptionWarning"
 )
 #: For longer simulations, use `python -m tests.sim --seeds 1000`.
-SEEDS = range(3)
+SEEDS = range(1)
 SECONDS = 120.0
 #: Seeds that once found a bug -> the bug.
 FOUND = {

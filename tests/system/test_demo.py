@@ -58,6 +58,7 @@ def test_the_demo_misses_and_repeats_no_slot_when_its_leader_is_killed(tmp_path:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.slow
 def test_an_interrupted_demo_ends_its_nodes(number: signal.Signals, tmp_path: Path) -> None:
     demo = start_demo("--nodes", "1", folder=tmp_path)
     assert demo.stdout is not None

@@ -126,6 +126,7 @@ def test_a_node_joins_through_another_member_when_the_first_one_dies(tmp_path: P
         pytest.param("another", "leader", marks=pytest.mark.slow),
     ],
 )
+@pytest.mark.slow
 def test_a_removed_member_stops(tmp_path: Path, role: str, by: str) -> None:
     with cluster_in(tmp_path) as cluster:
         leader = cluster.leader()
@@ -314,6 +315,7 @@ def test_a_member_cannot_take_the_address_of_another(tmp_path: Path) -> None:
         cluster.start()
 
 
+@pytest.mark.slow
 def test_the_members_are_the_same_after_all_nodes_restart(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         cluster.add_node().spawn()
@@ -332,6 +334,7 @@ def test_the_members_are_the_same_after_all_nodes_restart(tmp_path: Path) -> Non
         assert rows(cluster["n2"])["n4"]["drained"] is True
 
 
+@pytest.mark.slow
 def test_a_founder_can_be_a_witness(tmp_path: Path) -> None:
     with cluster_in(tmp_path, own_flags={2: ("--role", "witness")}) as cluster:
         wait_for_members(cluster, n1="voter", n2="voter", n3="witness")

@@ -21,6 +21,7 @@ from tests.system.mode_timing import (
 from tests.system.processes import cluster_in
 
 
+@pytest.mark.slow
 def test_the_next_contender_starts_within_the_lease_and_a_second_after_the_holder_dies(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         add_contend_job(cluster)

@@ -113,6 +113,7 @@ def test_a_node_keeps_its_own_slices_when_the_other_of_two_is_killed(tmp_path: P
         assert reasons <= {f"node {two.name} was down"}
 
 
+@pytest.mark.slow
 def test_a_node_that_restarts_without_a_quorum_continues_with_its_slices(tmp_path: Path) -> None:
     with cluster_in(tmp_path, size=2) as cluster:
         one, two = cluster.nodes

@@ -55,6 +55,7 @@ def test_a_second_signal_ends_the_wait(tmp_path: Path) -> None:
         wait_for(lambda: [each["state"] for each in attempts(cluster)] == ["lost", "started"], "the second attempt")
 
 
+@pytest.mark.slow
 def test_confirm_down_moves_a_disconnected_attempt_and_is_audited(tmp_path: Path) -> None:
     (tmp_path / "secret").write_text(secrets.token_hex(32))
     root = "--secret-file", str(tmp_path / "secret")

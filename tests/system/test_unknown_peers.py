@@ -76,6 +76,7 @@ def test_a_node_survives_invalid_data_on_its_peer_port(cluster: Cluster, payload
     cluster.request("PUT", "/v1/state/strangers/k", b"v")
 
 
+@pytest.mark.slow
 def test_silent_connections_are_closed(cluster: Cluster) -> None:
     """Connections that never identify themselves do not accumulate."""
     node = cluster.leader()

@@ -21,6 +21,7 @@ MARKS = {"cut off": [NEEDS_NAMESPACES], "stopped": [pytest.mark.slow]}
 
 
 @pytest.mark.parametrize("fault", [pytest.param(fault, marks=MARKS.get(fault, [])) for fault in FAULTS])
+@pytest.mark.slow
 def test_two_nodes_and_a_witness_survive_the_loss_of_any_member(tmp_path: Path, fault: str) -> None:
     outages = list(lose_each_member(tmp_path, fault))
     assert len(outages) == 3

@@ -20,6 +20,7 @@ JOBS = 50
 LINES = 60
 
 
+@pytest.mark.slow
 async def test_work_in_the_dashboard_survives_a_new_leader(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         for n in range(JOBS):

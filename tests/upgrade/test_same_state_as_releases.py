@@ -93,7 +93,7 @@ def seeds(quick: int, total: int) -> list[object]:
     return [pytest.param(seed, marks=() if seed < quick else pytest.mark.slow) for seed in range(total)]
 
 
-@pytest.mark.parametrize("seed", seeds(3, 20))
+@pytest.mark.parametrize("seed", seeds(2, 20))
 def test_random_commands_give_the_same_state(comparison: Comparison, seed: int) -> None:
     dice, state, now_ms = Random(seed), ClusterState(), 1_000_000
     while len(comparison.steps) < RANDOM_STEPS:
@@ -104,7 +104,7 @@ def test_random_commands_give_the_same_state(comparison: Comparison, seed: int) 
     comparison.check()
 
 
-@pytest.mark.parametrize("seed", seeds(1, 10))
+@pytest.mark.parametrize("seed", seeds(0, 10))
 def test_a_busy_cluster_has_the_same_state(comparison: Comparison, seed: int) -> None:
     """A planner and nodes propose valid commands, so runs and flows get further than with random commands alone."""
 

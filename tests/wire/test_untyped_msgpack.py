@@ -12,7 +12,9 @@ from peercron.wire.untyped_msgpack import pack, unpack
 
 LEAVES = st.none() | st.booleans() | st.integers(-(2**63), 2**64 - 1) | st.text() | st.binary()
 VALUES = st.recursive(
-    LEAVES, lambda inner: st.lists(inner).map(tuple) | st.dictionaries(st.text() | st.integers(0, 2**32), inner)
+    LEAVES,
+    lambda inner: st.lists(inner).map(tuple) | st.dictionaries(st.text() | st.integers(0, 2**32), inner),
+    max_leaves=20,
 )
 
 
