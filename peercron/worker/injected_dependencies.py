@@ -4,41 +4,23 @@ from __future__ import annotations
 
 import random
 import secrets
-import shutil
-import tempfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 from peercron.clock import Clock, SystemClock
 from peercron.config.worker_settings import WorkerSettings
-from peercron.errors import DataDirError
 from peercron.execution import guardian_unit
 from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, Executor
 from peercron.execution.supervisor import Supervisor
 from peercron.host.locked_directory import LockedDirectory
 from peercron.worker.connections import Connector
+from peercron.worker.temporary_directory import TemporaryDirectory
 from peercron.worker.websockets import WebSocketConnector
 
 OnStarted = Callable[[str, int, int], None]
 OnFinished = Callable[[AttemptResult], None]
-
-
-class TemporaryDirectory(LockedDirectory):
-    """The data directory of an ephemeral worker. It is created in `parent`, and deleted by `close`."""
-
-    def __init__(self, parent: Path) -> None:
-        try:
-            parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            path = tempfile.mkdtemp(prefix="peercron-worker-", dir=parent)
-        except OSError as error:
-            raise DataDirError(f"{parent} cannot be used: {error.strerror}; give another --data-dir") from error
-        super().__init__(Path(path))
-
-    def close(self) -> None:
-        super().close()
-        shutil.rmtree(self.path, ignore_errors=True)
 
 
 class WorkerDependencies:

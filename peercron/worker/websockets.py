@@ -155,5 +155,7 @@ def _refusal(status: int, *, is_node: bool) -> ConnectFailed:
     if status in (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED):
         return ConnectFailed(f"HTTP {status}: {_TOO_OLD}")
     if status == HTTPStatus.BAD_REQUEST:
-        return ConnectFailed("HTTP 400: the request was changed on its way; a proxy must pass WebSockets on")
+        return ConnectFailed(
+            "HTTP 400: if it uses TLS, the address must begin with https://; a proxy must pass WebSockets on"
+        )
     return ConnectFailed(f"HTTP {status}: it cannot serve a worker now")

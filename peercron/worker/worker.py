@@ -191,7 +191,8 @@ class Worker:
             level=LEVEL,
             runs_max=settings.runs_max,
             place=self._data_dir.place(),
-            machine=self._data_dir.machine(),
+            # After a reboot, an ephemeral worker has another id. So the cluster must not count on its return.
+            machine="" if settings.ephemeral else self._data_dir.machine(),
         )
 
     async def _keep_session(self) -> None:
