@@ -19,7 +19,7 @@ pytestmark = pytest.mark.filterwarnings(
     "ignore:coroutine .* was never awaited", "ignore::pytest.PytestUnraisableExceptionWarning"
 )
 #: For longer simulations, use `python -m tests.sim --seeds 1000`.
-SEEDS = range(1)
+SEEDS = (0, pytest.param(1, marks=pytest.mark.slow), pytest.param(2, marks=pytest.mark.slow))
 SECONDS = 120.0
 #: Seeds that once found a bug -> the bug.
 FOUND = {
