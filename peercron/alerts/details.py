@@ -258,7 +258,7 @@ def _lost_worker_lines(state: ClusterState, group: str) -> Iterator[str]:
     """Yield which workers of a group are lost when the message is written, and where runs may still be alive."""
     lost, total = missed_workers(state, group), sum(not each.removed for each in workers_of(state, (group,)))
     if lost:
-        yield f"{len(lost)} of {counted(total, 'worker')} lost now: {first_names([each.info.name for each in lost])}"
+        yield f"{len(lost):,} of {counted(total, 'worker')} lost now: {first_names([each.info.name for each in lost])}"
     if cut_off := [each.info.name for each in lost if disconnected_on(state, each.info.id)]:
         yield f"runs may still be alive on {first_names(cut_off)}"
         yield "for each host that is off, run `peercron worker confirm-down NAME`"

@@ -39,7 +39,7 @@ def test_lists_begin_with_counts_and_stay_short(shell, count):
     assert max(map(len, listed.splitlines())) <= 80
     assert "workers lost" in screen(shell, "status").splitlines()[0]
     assert f"workers  {count - 47} of {count + 3} online, 50 lost, in 2 groups" in screen(shell, "top", "--once")
-    assert f"group web: 50 of {count} workers are lost" in screen(shell, "doctor")
+    assert f"group web: 50 of {count:,} workers are lost" in screen(shell, "doctor")
     assert "peercron worker list --group web --state lost" in screen(shell, "report", "--since", "1h")
     assert len(shell.json("worker", "list")) == count + 3
     assert len(shell.ok("worker", "list", "--all").splitlines()) == count + 3 + 5
@@ -53,7 +53,7 @@ def test_lists_begin_with_counts_and_stay_short(shell, count):
 def test_a_run_on_all_workers_is_summed_up(shell, count):
     change(shell, add_fleet, count)
     run_id = change(shell, start_patch, count)
-    assert f"{count - 3} of {count} workers of group web can take a run now" in screen(shell, "job", "explain", "patch")
+    assert f"{count - 3:,} of {count:,} workers of group web can take a run" in screen(shell, "job", "explain", "patch")
     assert "30 may fail" in screen(shell, "run", "show", run_id)
     change(shell, end_patch, run_id, count)
     shown = screen(shell, "run", "show", run_id)

@@ -103,7 +103,7 @@ def of_job_on_workers(state: ClusterState, job: Job) -> Iterator[Finding]:
 
 
 def _share(some: Sequence[Worker], workers: Sequence[Worker]) -> str:
-    return f"{len(some)} of {counted(len(workers), 'worker')} {'is' if len(some) == 1 else 'are'}"
+    return f"{len(some):,} of {counted(len(workers), 'worker')} {'is' if len(some) == 1 else 'are'}"
 
 
 def _names(workers: Sequence[Worker]) -> str:

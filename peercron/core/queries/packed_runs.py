@@ -116,7 +116,7 @@ def unpack_run(job_uid: str, job_key: str, packed: bytes) -> Run:
     named, slot_ms, state, created_ms, attempts, finished_ms, reason, cancel_requested, *newer = loads(packed)
     given = {name: value for (name, _), value in zip(_newer_defaults(Run), newer, strict=False)}
     ended = tuple([_unpack_shard(*fields) for fields in given.pop("ended", ())])
-    later = {name: _frozen(value) for name, value in given.items()} | {"ended": ended}
+    later: dict[str, Any] = {name: _frozen(value) for name, value in given.items()} | {"ended": ended}
     return Run(
         *(f"{job_uid}/{named or slot_ms}", job_uid, job_key, slot_ms, _is_manual(named), RunState(state), created_ms),
         attempts=tuple([_unpack_attempt(fields) for fields in attempts]),

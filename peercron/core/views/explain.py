@@ -306,7 +306,7 @@ def _workers(job: Job, nodes: dict[str, str]) -> str:
     if not nodes:
         which = "worker that the job names" if job.definition.nodes or job.definition.order else "workers"
         return f"no node can run the job now: {groups} has no {which}; see `peercron worker list`"
-    return f"{able or 'none'} of {counted(len(nodes), 'worker')} of {groups} can take a run now"
+    return f"{f'{able:,}' if able else 'none'} of {counted(len(nodes), 'worker')} of {groups} can take a run now"
 
 
 def _resources(state: ClusterState, job: Job, nodes: dict[str, str]) -> Iterator[str]:
