@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import struct
-from typing import Final
+from typing import Any, Final
 
 from aiohttp import WSMsgType, web
 
@@ -119,7 +119,7 @@ class WorkerSocket:
 
 def _shrink_read_buffer(transport: asyncio.Transport) -> None:
     """Read in small pieces. asyncio keeps 256 KiB for each TLS connection, and allocates as much for each read."""
-    reader = getattr(transport, "_ssl_protocol", transport)
+    reader: Any = getattr(transport, "_ssl_protocol", transport)
     if hasattr(reader, "max_size"):
         reader.max_size = READ_BYTES
     if hasattr(reader, "_ssl_buffer_view"):
