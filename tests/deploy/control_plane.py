@@ -64,7 +64,7 @@ class ControlPlane:
         wait_for(self._is_ready, f"kube-apiserver, whose log is in {self.folder}", 90)
         self._spawn(
             "kube-controller-manager", "--kubeconfig=kubeconfig", "--secure-port=0", "--leader-elect=false",
-            "--controllers=statefulset,disruption",
+            "--controllers=statefulset,disruption,deployment,replicaset,daemonset",
         )  # fmt: skip
 
     def close(self) -> None:

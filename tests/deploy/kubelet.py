@@ -21,6 +21,8 @@ from typing import Any
 from tests.deploy.control_plane import CHART, ControlPlane
 from tests.system.netns import Host, Network, in_namespace, namespace_command
 
+#: Name of the only Kubernetes node.
+NODE = "test"
 PROGRAMS = ("mount", "setpriv", "unshare")
 ROOT = CHART.parents[2]
 
@@ -59,6 +61,8 @@ class Pod:
         return self.manifest["spec"]["containers"][0]
 
     def passes(self, probe: str) -> bool:
+        if probe not in self.container:
+            return True
         get = self.container[probe]["httpGet"]
         (port,) = (port["containerPort"] for port in self.container["ports"] if port["name"] == get["port"])
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -125,13 +129,14 @@ class Kubelet:
 
     def _admit(self, manifest: dict[str, Any]) -> Pod:
         name = manifest["metadata"]["name"]
-        binding = {"metadata": {"name": name}, "target": {"name": "test"}}
+        binding = {"metadata": {"name": name}, "target": {"name": NODE}}
         self._plane.call("POST", f"{self._api}/pods/{name}/binding", binding)
         self.pods[name] = Pod(manifest, self._free.pop(0), self._environ(manifest))
         lines = ["127.0.0.1 localhost"]
         for pod in self.pods.values():
             spec = pod.manifest["spec"]
-            lines.append(f"{pod.host.address} {spec['hostname']}.{spec['subdomain']}.{self._domain}")
+            if "subdomain" in spec:
+                lines.append(f"{pod.host.address} {spec['hostname']}.{spec['subdomain']}.{self._domain}")
         (self._folder / "hosts").write_text("\n".join(lines) + "\n")
         return self.pods[name]
 
@@ -142,7 +147,7 @@ class Kubelet:
             pod.process.terminate()
         if pod.process.poll() is not None:
             self.stopped.append(pod.process.returncode)
-            del self.pods[name]
+            self._free.append(self.pods.pop(name).host)
             self._plane.call("DELETE", f"{self._api}/pods/{name}?gracePeriodSeconds=0")
 
     def _command(self, pod: Pod, *command: str) -> list[str]:
@@ -166,6 +171,8 @@ class Kubelet:
             match variable.get("valueFrom"):
                 case {"fieldRef": {"fieldPath": "metadata.name"}}:
                     value = manifest["metadata"]["name"]
+                case {"fieldRef": {"fieldPath": "spec.nodeName"}}:
+                    value = NODE
                 case {"configMapKeyRef": {"name": name, "key": key}}:
                     value = self._plane.call("GET", f"{self._api}/configmaps/{name}")["data"][key]
                 case _:
@@ -186,7 +193,8 @@ class Kubelet:
         os.chown(folder, 0, manifest["spec"]["securityContext"]["fsGroup"])
         folder.chmod(0o2775)
         if secret := volume.get("secret"):
-            for key, data in self._plane.call("GET", f"{self._api}/secrets/{secret['secretName']}")["data"].items():
-                (folder / key).write_bytes(b64decode(data))
+            data = self._plane.call("GET", f"{self._api}/secrets/{secret['secretName']}")["data"]
+            for key in [item["key"] for item in secret.get("items", ())] or data:
+                (folder / key).write_bytes(b64decode(data[key]))
                 (folder / key).chmod(secret["defaultMode"])
         return folder

@@ -22,6 +22,11 @@ from tests.system.processes import wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.xdist_group("kubernetes")]
 
+WORKERS = (
+    "workers.batch.existingSecret=batch,workers.batch.replicas=2,"
+    "workers.hosts.existingSecret=hosts,workers.hosts.kind=DaemonSet"
+)
+
 
 def require(*programs):
     if missing := [name for name in programs if not shutil.which(name)]:
@@ -123,7 +128,9 @@ def cluster(release, tmp_path):
             pods.close()
 
 
-@pytest.mark.parametrize("values", ["replicas=3", f"replicas={MEMBERS_MAX},existingSecret=a,tls.existingSecret=b"])
+@pytest.mark.parametrize(
+    "values", ["replicas=3", f"replicas={MEMBERS_MAX},existingSecret=a,tls.existingSecret=b,{WORKERS}"]
+)
 def test_the_chart_passes_lint_and_uses_only_existing_variables(tmp_path, values):
     require("helm")
     result = helm(tmp_path, "lint", "--strict", CHART, *IMAGE, "--set", values)
@@ -140,6 +147,14 @@ def test_the_chart_passes_lint_and_uses_only_existing_variables(tmp_path, values
         ("a", "replicas=2", "replicas"),
         ("a", f"replicas={MEMBERS_MAX + 1}", "replicas"),
         ("a", "replicaCount=5", "replicaCount"),
+        ("a", "workers.web.existingSecret=t", "workers need TLS"),
+        ("a", "insecure=true,workers.web.replicas=2", "existingSecret"),
+        ("a", "insecure=true,workers.Web_1.existingSecret=t", "Web_1"),
+        (
+            "a",
+            "insecure=true,workers.w.existingSecret=t,workers.w.kind=DaemonSet,workers.w.replicas=2",
+            "remove replicas",
+        ),
         ("a.b", "replicas=3", "choose another release name"),
         ("a" * 44, "replicas=3", "choose another release name"),
     ],
@@ -275,3 +290,51 @@ def test_the_cluster_grows_shrinks_and_replaces_a_lost_volume(release, cluster):
     cluster.until(lambda: "peercron-0" in pods.pods and pods.pods["peercron-0"].is_ready, "the new pod")
     cluster.wait_for_rollout(3)
     assert "kept" in cluster.run("-o", "name", "job", "list")
+
+
+@pytest.mark.parametrize("has_tls", [False, True], ids=["insecure", "tls"])
+def test_workers_join_and_a_rolling_update_loses_no_slot_and_leaves_no_row(release, cluster, tmp_path, has_tls):
+    values, pods = ["tls.existingSecret=certificate" if has_tls else "insecure=true"], cluster.kubelet
+    release.plane.request("POST", "/api/v1/nodes", {"metadata": {"name": kubelet.NODE}})
+    release.plane.call("PATCH", f"/api/v1/nodes/{kubelet.NODE}", {"spec": {"taints": None}})
+    release.create_certificate(tmp_path)
+    release.apply(*values)
+    cluster.wait_for_rollout(3)
+    for group in ("batch", "hosts"):
+        token = cluster.run("token", "create", group, "--scope", "worker", "--group", group)
+        release.create_secret(group, {"token": token})
+
+    def wait_for_workers(image):
+        def are_online():
+            workers = {name: pod for name, pod in pods.pods.items() if "-worker-" in name}
+            if len(workers) != 3 or any(pod.container["image"] != image for pod in workers.values()):
+                return False
+            rows = json.loads(cluster.run("-o", "json", "worker", "list"))
+            names = {pod.environ["PEERCRON_NAME"] for pod in workers.values()}
+            return sorted((row["name"], row["state"]) for row in rows) == sorted((name, "online") for name in names)
+
+        cluster.until(are_online, "three workers, and no others")
+
+    release.apply(*values, WORKERS)
+    wait_for_workers("peercron:1")
+    assert all(
+        not list(tmp_path.glob(f"{pod.manifest['metadata']['uid']}-*/*.key"))
+        for name, pod in pods.pods.items()
+        if "-worker-" in name
+    )
+    record = tmp_path / "slots"
+    record.touch()
+    record.chmod(0o666)
+    policies = ("--every", "1s", "--misfire", "all", "--overlap", "allow", "--workers", "batch")
+    cluster.run("job", "add", "tick", *policies, "--shell", f'echo "$PEERCRON_SLOT" >> {record}')
+    cluster.until(record.read_text, "the first slot")
+
+    release.apply(*values, WORKERS, "workers.batch.image.tag=2,workers.hosts.image.tag=2")
+    wait_for_workers("peercron:2")
+    count = len(record.read_text().split())
+    cluster.until(lambda: len(record.read_text().split()) >= count + 3, "three more slots")
+    assert (pods.stopped, pods.restarted) == ([0, 0, 0], [])
+    slots = sorted(map(datetime.fromisoformat, record.read_text().split()))
+    assert {(later - earlier).total_seconds() for earlier, later in pairwise(slots[:-1])} == {1}
+    assert json.loads(cluster.run("-o", "json", "status"))["healthy"]
+    assert [line for name in pods.pods for line in pods.log(name).splitlines() if '"settings"' in line] == []

@@ -18,6 +18,20 @@ tls:
   # Name of a Secret with the keys tls.crt, tls.key and ca.crt. Empty: no TLS.
   existingSecret: ""
 
+# Accept workers without TLS, for a network that is encrypted otherwise.
+insecure: false
+
+# Groups of workers. Each needs a Secret with a worker token in its key `token`.
+workers: {}
+#  batch:
+#    existingSecret: batch-token
+#    replicas: 10
+#  hosts:
+#    existingSecret: hosts-token
+#    kind: DaemonSet
+# A group can also have: image, stopWaitSeconds (default: as for the voters), extraEnv, extraVolumes, extraVolumeMounts,
+# resources, podAnnotations, priorityClassName, nodeSelector, tolerations and affinity.
+
 # The volume of each node. Kubernetes refuses to change these values later.
 persistence:
   size: 8Gi

@@ -25,10 +25,32 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end -}}
 
+{{/* Takes the values of an image. */}}
 {{- define "peercron.image" -}}
 {{- $advice := "is required: build an image from deploy/container, and push it to your registry" -}}
-{{- $tag := .Values.image.tag -}}
+{{- $tag := .tag -}}
 {{- /* A number in a values file is a float, which would be printed with an exponent. */ -}}
 {{- if kindIs "float64" $tag }}{{ $tag = int64 $tag }}{{ end -}}
-{{ required (print "image.repository " $advice) .Values.image.repository }}:{{ required (print "image.tag " $advice) $tag }}
+{{ required (print "image.repository " $advice) .repository }}:{{ required (print "image.tag " $advice) $tag }}
+{{- end -}}
+
+{{/* Settings of the pods of voters and workers. */}}
+{{- define "peercron.pod" -}}
+automountServiceAccountToken: false
+# The pod's pause process becomes the init process, and collects zombie processes of jobs.
+shareProcessNamespace: true
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  # Otherwise each start would make the node's private files readable for the group.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+{{- end -}}
+
+{{- define "peercron.containerSecurity" -}}
+allowPrivilegeEscalation: false
+readOnlyRootFilesystem: true
+capabilities: {drop: [ALL]}
 {{- end -}}

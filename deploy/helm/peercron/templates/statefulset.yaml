@@ -32,17 +32,7 @@ spec:
       {{- end }}
     spec:
       terminationGracePeriodSeconds: {{ add .Values.stopWaitSeconds 30 }}
-      automountServiceAccountToken: false
-      # The pod's pause process becomes the init process, and collects zombie processes of jobs.
-      shareProcessNamespace: true
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        # Otherwise each start would make the node's private files readable for the group.
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      {{- include "peercron.pod" . | nindent 6 }}
       topologySpreadConstraints:
         {{- range $key, $policy := dict "topology.kubernetes.io/zone" .Values.spread.zones "kubernetes.io/hostname" .Values.spread.hosts }}
         - topologyKey: {{ $key }}
@@ -58,7 +48,7 @@ spec:
       {{- end }}
       containers:
         - name: peercron
-          image: {{ include "peercron.image" . | quote }}
+          image: {{ include "peercron.image" .Values.image | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command:
             - sh
@@ -87,6 +77,9 @@ spec:
             - {name: PEERCRON_TLS_CERT, value: /etc/peercron/tls/tls.crt}
             - {name: PEERCRON_TLS_KEY, value: /etc/peercron/tls/tls.key}
             - {name: PEERCRON_TLS_CA, value: /etc/peercron/tls/ca.crt}
+            {{- end }}
+            {{- if .Values.insecure }}
+            - {name: PEERCRON_INSECURE, value: "true"}
             {{- end }}
             # For commands in `kubectl exec`.
             - {name: PEERCRON_ADDR, value: "{{ lower $scheme }}://$(PEERCRON_NAME).{{ $domain }}:8400"}
@@ -118,10 +111,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: {{- include "peercron.containerSecurity" . | nindent 12 }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /data}
