@@ -154,3 +154,18 @@ def test_the_node_and_its_jobs_send_mail_from_their_sandbox(host: Host) -> None:
     host.run("systemctl stop peercron peercron-sendmail.socket; rm -r /usr/sbin/sendmail /etc/systemd/system/peer*.d")
     host.run("chown -R peercron /var/lib/peercron; systemctl daemon-reload; systemctl start peercron")
     host.run("peercron job run mailto -f && test ! -e /usr/sbin/sendmail")
+
+
+def test_a_worker_keeps_its_run_through_a_restart_of_its_unit_and_sends_mail(host: Host) -> None:
+    host.run("peercron token create web --scope worker --group web --out /etc/peercron/worker.token")
+    host.run("echo PEERCRON_ADDR=http://127.0.0.1:8400 > /etc/peercron/peercron-worker.env")
+    host.run("systemctl start peercron-worker")
+    script = "echo >> /tmp/starts; until [ -e /tmp/go ]; do sleep .1; done; echo from a worker"
+    job = f'[[jobs]]\nname = "long"\nevery = "1000h"\nworkers = ["web"]\nmailto = "ops"\nshell = "{script}"\n'
+    host.run("peercron apply -f - && peercron job run long", f"version = 1\n{job}")
+    host.run("until [ -e /tmp/starts ]; do sleep .1; done; : > /etc/peercron/worker.token")
+    host.run("systemctl restart peercron-worker && touch /tmp/go")
+    host.wait_for_mail("from a worker")
+    assert host.run("wc -l < /tmp/starts") == "1\n"
+    host.run("systemctl stop peercron-worker")
+    assert "stopped" in host.run("peercron worker list")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from peercron.config.fields import FIELDS
+from peercron.config.fields import FIELDS, WORKER_FIELDS
 from peercron.execution.guardian import activation
 
 FOLDER = Path(__file__).resolve().parents[2] / "deploy" / "systemd"
@@ -31,7 +31,7 @@ def installed(tmp_path: Path, unit: str = UNIT, drop_in: str = "") -> Path:
     """Write the unit as it would be installed, but with the Python that runs this test."""
     path = tmp_path / "peercron.service"
     path.write_text(unit.replace(PROGRAM, sys.executable))
-    for other in FOLDER.glob("peercron-*"):
+    for other in FOLDER.glob("peercron-*.s*"):
         (tmp_path / other.name).write_text(other.read_text(encoding="utf-8").replace(PROGRAM, sys.executable))
     for name in ("peercron.service.d", "peercron-guardian@.service.d") if drop_in else ():
         (tmp_path / name).mkdir()
@@ -80,8 +80,16 @@ def test_a_new_cluster_starts_closed() -> None:
     assert "\nEnvironment=PEERCRON_FIRST_TOKEN=%S/peercron/first.token\n" in UNIT
 
 
-@pytest.mark.parametrize("file", ["peercron.service", "peercron.env"])
-def test_every_environment_variable_exists(file: str) -> None:
-    used = set(VARIABLE.findall((FOLDER / file).read_text(encoding="utf-8")))
+@pytest.mark.parametrize("suffix", [".service", ".env"])
+@pytest.mark.parametrize(("name", "fields"), [("peercron", FIELDS), ("peercron-worker", WORKER_FIELDS)])
+def test_every_environment_variable_exists(name, fields, suffix) -> None:
+    used = set(VARIABLE.findall((FOLDER / f"{name}{suffix}").read_text(encoding="utf-8")))
     assert used
-    assert used <= {field.variable for field in FIELDS}
+    assert used <= {field.variable for field in fields}
+
+
+def test_a_worker_has_the_sandbox_and_the_restart_rules_of_a_node() -> None:
+    def rules(unit):
+        return [line for line in unit[unit.index("WatchdogSec") :].splitlines() if line and line[0] != "#"]
+
+    assert rules((FOLDER / "peercron-worker.service").read_text(encoding="utf-8")) == rules(UNIT)
