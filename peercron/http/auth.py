@@ -286,7 +286,7 @@ def _running_attempt(node: NodePort, run_id: str, token: int) -> Caller:
         raise AttemptEnded(
             "stale_token", f"this attempt of run {run_id} has ended, so its credential is no longer valid"
         )
-    return Caller(f"run {run_id}", RUN_SCOPES, worker_run(run) if run is not None else None)
+    return Caller(f"run {run_id}", RUN_SCOPES, worker_run(node.state, run) if run is not None else None)
 
 
 def authenticate_attempt(request: web.Request, run_id: str, token: int) -> str:

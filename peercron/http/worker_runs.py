@@ -13,6 +13,7 @@ from aiohttp import web
 
 from peercron.api import batches, client_sessions, external_triggers, locks, queues, runs, shared_state
 from peercron.api.endpoint import Endpoint
+from peercron.core.cluster_state import ClusterState
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.runs import Run
 from peercron.errors import Refused
@@ -55,9 +56,12 @@ WORKER_RUN: web.RequestKey[WorkerRun] = web.RequestKey("worker_run", WorkerRun)
 ENDPOINT: web.RequestKey[Endpoint[Any, Any]] = web.RequestKey("endpoint", Endpoint)
 
 
-def worker_run(run: Run) -> WorkerRun | None:
-    """Return the limits of a run with a live attempt, or None if it runs on a member."""
-    if run.definition is None or not run.definition.workers:
+def worker_run(state: ClusterState, run: Run) -> WorkerRun | None:
+    """Return the limits of a run with a live attempt, or None if it runs on a member.
+
+    The run's definition does not tell: a retry keeps it, but goes to the nodes that the job names now.
+    """
+    if run.live_attempt is None or run.live_attempt.member in state.members:
         return None
     return WorkerRun(run.job_key.partition("/")[0], (run.id, run.parent) if run.parent else (run.id,))
 

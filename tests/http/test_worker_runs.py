@@ -10,10 +10,12 @@ from peercron.api.credentials import digest_of, run_credential
 from peercron.client import Client
 from peercron.core.commands.workers import OpenWorkerSession
 from peercron.core.model.members import MemberInfo
+from peercron.core.model.runs import AttemptState
 from peercron.core.model.tokens import Scope
 from peercron.errors import Refused
 from peercron.http.app import ROUTES
 from peercron.http.routes.websocket_requests import FRAME_CONNECTIONS
+from tests.core.builders import finished, place
 from tests.http.test_auth import SCOPE_BY_ROUTE, ask, code, create_token, with_token
 
 KEY = "5e" * 32
@@ -143,3 +145,24 @@ async def test_a_worker_token_has_a_group(site):
     made = await site.ask("POST", "/v1/tokens", {"name": "w", "scopes": ["worker"], "group": "web"}, **admin)
     assert made.json["group"] == "web"
     assert [row.get("group") for row in (await site.get("/v1/tokens", **admin)).json["tokens"]] == [None, "web"]
+
+
+async def test_the_node_decides_what_a_retry_may_do_after_its_job_has_moved_to_workers(site, worker):
+    node = site.node
+
+    async def put(**keys):
+        job = {"shell": "true", "retry": {"max": 1, "backoff": "fixed", "base": "0s"}, **keys}
+        assert (await site.ask("PUT", "/v1/jobs/moved", job, **worker.admin)).status < 300
+
+    def own():
+        token = node.state.runs[run_id].live_attempt.token
+        return with_token(run_credential(node.credential_key, node.settings.cluster, run_id, token))
+
+    await put()
+    run_id = (await site.ask("POST", "/v1/jobs/moved:run", **worker.admin)).json["id"]
+    assert (await site.get("/v1/jobs", **own())).status == 200
+    await put(workers=["web"])
+    await node.do(finished(node.state.runs[run_id], AttemptState.FAILED, exit_code=1))
+    place(node.state)
+    assert node.state.runs[run_id].live_attempt.member == "w1.0a"
+    assert code(await site.get("/v1/jobs", **own())) == (403, "forbidden")
