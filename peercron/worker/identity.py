@@ -16,14 +16,13 @@ FILE: Final = "worker.json"
 FORMAT: Final = 1
 KEY_BYTES: Final = 32
 ID_SUFFIX_BYTES: Final = 4
-#: An id begins with at most this many characters of the worker's first name.
-ID_NAME_LENGTH_MAX: Final = 63
 #: The lease that a worker assumes until a voter has told it the real one.
 USUAL_LEASE_MS: Final = 15_000
 
 
 @dataclass(frozen=True, slots=True)
 class WorkerIdentity:
+    #: The worker's first name, a dot and a random suffix. `name_of` reads the name of a forgotten worker from it.
     id: str
     key: str = field(repr=False)
     #: The number of the newest session.
@@ -44,9 +43,7 @@ class IdentityFile:
 
     def __init__(self, directory: LockedDirectory, name: str, random_hex: Callable[[int], str]) -> None:
         self._directory = directory
-        self.identity = self._read() or WorkerIdentity(
-            f"{name[:ID_NAME_LENGTH_MAX]}-{random_hex(ID_SUFFIX_BYTES)}", random_hex(KEY_BYTES)
-        )
+        self.identity = self._read() or WorkerIdentity(f"{name}.{random_hex(ID_SUFFIX_BYTES)}", random_hex(KEY_BYTES))
 
     def next_session(self, above: int = 0) -> None:
         """Save a session number that exceeds all earlier ones, and `above`. Raises DataDirError."""
