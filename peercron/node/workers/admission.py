@@ -6,6 +6,7 @@ import asyncio
 import hmac
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from itertools import chain
 from typing import Final
 
 from peercron.api.credentials import digest_of
@@ -132,6 +133,8 @@ def session_for(
         return Rejected(codes.SESSION_IN_USE, reason, retry=True, term=term)
     if not hello.key:
         return Rejected(Refusal.INVALID.value, "a worker needs a key", retry=False)
+    if not all(map(str.isprintable, (hello.info.version, hello.info.dc, *chain(*hello.info.tags)))):
+        return Rejected(Refusal.INVALID.value, "version, dc and tags must not contain control characters", retry=False)
     live = state.live_attempts.get(hello.info.id, {})
     command = OpenWorkerSession(
         replace(hello.info, address="", http=""),

@@ -50,6 +50,8 @@ def test_a_hello_that_is_rejected_says_why_and_enters_no_log(single) -> None:
         (hello_of("w", cluster="other"), WEB_TOKEN, codes.OTHER_CLUSTER, False, "another cluster"),
         (hello_of("w", key=""), WEB_TOKEN, "invalid", False, "needs a key"),
         (hello_of("w", session=0), WEB_TOKEN, "invalid", False, "session"),
+        (replace(new, info=replace(new.info, version="1\nok  all is well")), WEB_TOKEN, "invalid", False, "control"),
+        (replace(new, info=replace(new.info, tags=(("a", "\x1b"),))), WEB_TOKEN, "invalid", False, "control"),
         (hello_of("a b" * 100_000), WEB_TOKEN, "invalid", False, ""),
         (replace(new, info=replace(new.info, name="known")), WEB_TOKEN, "not_ready", True, "known"),
         (hello_of("known", 2, place="elsewhere"), "", codes.SESSION_IN_USE, True, "another host"),
