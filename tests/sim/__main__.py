@@ -5,6 +5,7 @@ python -m tests.sim --seed 7 --trace               one simulation, with its trac
 python -m tests.sim --work modes --seeds 100       clients with jobs of all modes, queues, locks and conditions
 python -m tests.sim --work long --seeds 100        runs of minutes, which must outlive the faults
 python -m tests.sim --work flows --seeds 100       backfills of chains of jobs, whose runs wait for each other
+python -m tests.sim --work workers --seeds 100     jobs on workers, which have their own faults; a minute each
 python -m tests.sim --only consensus --faults pk   only the consensus, with partitions (p) and killed members (k)
 """
 
@@ -26,7 +27,7 @@ from typing import Any
 from tests.sim import consensus_run
 from tests.sim.check_fault_letters import check_letters
 from tests.sim.nodes import faults
-from tests.sim.nodes.run import SECONDS, WORKS, Result, plan_of, run
+from tests.sim.nodes.run import WORKS, Result, plan_of, run
 from tests.sim.nodes.trace import Trace
 
 #: If a seed finds a bug, this many events from the end of its trace are printed.
@@ -62,7 +63,7 @@ def arguments() -> argparse.Namespace:
         "--work",
         choices=tuple(WORKS),
         default="plain",
-        help="'modes': jobs of all modes; 'long': long runs; 'flows': backfills of chains of jobs",
+        help="'modes': jobs of all modes; 'long': long runs; 'flows': backfills of chains of jobs; 'workers': on workers",
     )
     parser.add_argument(
         "--families",
@@ -80,7 +81,7 @@ def arguments() -> argparse.Namespace:
         help="kinds of faults, as letters: see tests/sim/nodes/faults.py (--only consensus: consensus_run.py)",
     )
     parser.add_argument(
-        "--seconds", type=float, help="virtual seconds with faults; default: 600, or 20 with --only consensus"
+        "--seconds", type=float, help="virtual seconds with faults; default: 600; workers 60; consensus 20"
     )
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="number of processes")
     parser.add_argument("--keep-going", action="store_true", help="whole nodes: run all seeds, even if one finds a bug")
@@ -120,7 +121,7 @@ def run_one(given: argparse.Namespace) -> int:
 
 def plan_options(given: argparse.Namespace) -> tuple[str, float, int | None, str]:
     letters = faults.EVERYTHING if given.faults is None else given.faults
-    return letters, given.seconds or SECONDS, given.members, given.work
+    return letters, given.seconds or WORKS[given.work].seconds, given.members, given.work
 
 
 def run_many(given: argparse.Namespace) -> int:

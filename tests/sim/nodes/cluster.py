@@ -113,6 +113,10 @@ class Cluster:
         self._digests: dict[int, str] = {}
         #: Called with each host that becomes the leader of a term.
         self.on_election: Callable[[Host], None] = lambda _: None
+        #: Called with the process of each member that has started.
+        self.on_start: list[Callable[[Process], None]] = []
+        #: The secret of the members. Only workers need one.
+        self.secret: bytes | None = None
         self.leaders: dict[int, str] = {}
         self.entries_applied = self.restored = 0
         names = [f"n{i + 1}" for i in range(plan.members)]
@@ -136,6 +140,12 @@ class Cluster:
         self._sum.update(raw)
         if self._tell is not None:
             self._tell(self.time.now_s, "send", (a, b, raw))
+
+    def said_to_or_by_worker(self, a: str, b: str, raw: bytes) -> None:
+        """Record a message between a worker and a voter."""
+        self._sum.update(struct.pack("<d", self.time.now_s) + raw)
+        if self._tell is not None:
+            self._tell(self.time.now_s, "send row", (a, b, raw))
 
     @property
     def trace(self) -> str:

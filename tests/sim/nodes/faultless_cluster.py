@@ -30,9 +30,13 @@ class QuietCluster:
     def __init__(self, members: int = 3, profile: str = "wan") -> None:
         self.cluster = Cluster(replace(plan_of(7, faults="", members=members), narrow=False, timers=PROFILES[profile]))
         self.clients = Clients(self.cluster)
+        self.prepare()
         for host in self.cluster.hosts.values():
             host.start()
         self.run(10)
+
+    def prepare(self) -> None:
+        """Change the cluster before its nodes start. This class changes nothing."""
 
     def run(self, seconds: float) -> None:
         self.cluster.time.run(seconds)

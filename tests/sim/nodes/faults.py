@@ -11,6 +11,7 @@
 - Load: j = hundreds of jobs that are due at one instant.
 - Data: y = copied data directory, with which a node is started a second time.
 - Clocks: c = wall clock off by at most 0.4 s, z = wall clock far off.
+- Capital letters: the faults of `--work workers`; see `workers/faults.py`.
 
 The faults y and z never occur together with other faults. The fault j occurs alone and together with others.
 """
@@ -22,7 +23,7 @@ from collections.abc import Callable, Mapping
 from tests.sim.nodes.cluster import Cluster
 from tests.sim.nodes.host import Host
 
-EVERYTHING = "pqamnbuekhxdlfwstorgczjyv"
+EVERYTHING = "pqamnbuekhxdlfwstorgczjyv" + "KTRBSGPAMNDXYEO"
 #: Average pauses between two faults of a burst: from shorter than a recovery to longer than most leases.
 PACES_S = (0.3, 1.0, 2.5, 7.0)
 #: The faults p, q and m cut the network for a minimum time, chosen from these at random. When the burst ends, all cuts
@@ -154,7 +155,7 @@ class Faults:
         Without cuts, the result is False. With cuts, it is True with the probability `chance`. When this
         method returns True, it also repairs the cuts if they have lasted long enough.
         """
-        if not self.cluster.network.cut or self.rng.random() > chance:
+        if self.cluster.network.cut.keys() <= self.cluster.network.lasting or self.rng.random() > chance:
             self._held_until_s = max(self._held_until_s, self.time.now_s + self.rng.choice(HOLDS_S))
             return False
         if self.time.now_s >= self._held_until_s:
@@ -165,7 +166,7 @@ class Faults:
     def isolate(self) -> None:
         if self._heals(0.6):
             return
-        failing = [self.cluster.hosts[a] for a, _ in self.cluster.network.late]
+        failing = [self.cluster.hosts[a] for a, _ in self.cluster.network.late if a in self.cluster.hosts]
         alone = self.rng.choice(failing) if failing and self.rng.random() < 0.5 else self._one()
         if alone is None:
             return

@@ -256,17 +256,7 @@ class Process:
         )
         self.loop.network = cluster.network
         self.clock = HostClock(host, self.loop)
-        self.settings = SimSettings(
-            peers=cluster.addresses,
-            name_given=True,
-            self_address=host.address,
-            name=host.node_name,
-            http=f"{host.name}:8400",
-            data_dir=Path("/"),
-            insecure=True,
-            runs_max=PLACES,
-            durations=cluster.plan.timers,
-        )
+        self.settings = self._settings()
         self.node: Node | None = None
         self.api: NodeApi | None = None
         self.supervisor: SimSupervisor | None = None
@@ -274,6 +264,21 @@ class Process:
         self.halted: str | None = None
         self.stopping = False
         self.loop.call_soon(self._begin)
+
+    def _settings(self) -> Any:
+        host, cluster = self.host, self.host.cluster
+        return SimSettings(
+            peers=cluster.addresses,
+            name_given=True,
+            self_address=host.address,
+            name=host.node_name,
+            http=f"{host.name}:8400",
+            data_dir=Path("/"),
+            insecure=True,
+            secret=cluster.secret,
+            runs_max=PLACES,
+            durations=cluster.plan.timers,
+        )
 
     def _begin(self) -> None:
         try:
@@ -287,6 +292,8 @@ class Process:
     async def _start(self, node: Node) -> None:
         await node.start()
         self.started = True
+        for hook in self.host.cluster.on_start:
+            hook(self)
         await node.membership.own.ended.wait()
         self.host.expelled(node.membership.own.expelled)
         self.stopping = True
@@ -345,6 +352,8 @@ class Host:
         node_name: the name of its node, if that differs from `name`.
     """
 
+    process_type = Process
+
     def __init__(self, cluster: Cluster, name: str, node_name: str = "") -> None:
         self.cluster, self.name, self.address = cluster, name, f"{name}:7400"
         self.node_name = node_name or name
@@ -401,7 +410,7 @@ class Host:
             self.cluster.network.powered_off.pop(self.name, None)
             self.disk.before = lambda _: None
             self.disk.full = self.disk.sync_fails = False
-            self.process = Process(self)
+            self.process = self.process_type(self)
 
     def kill(self, *, power: bool = False) -> None:
         """Kill the process. With `power` the whole machine fails, and may lose unsynced data."""

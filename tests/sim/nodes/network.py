@@ -34,6 +34,8 @@ class SimNetwork:
         self.listening: dict[Address, tuple[ProcessLoop, Callable[[], asyncio.Protocol]]] = {}
         #: (from, to): directions that are cut, oldest first.
         self.cut: dict[tuple[str, str], None] = {}
+        #: The directions in `cut` that `heal` leaves cut.
+        self.lasting: set[tuple[str, str]] = set()
         #: (from, to) -> (probability that a packet is delayed, longest delay in seconds).
         self.late: dict[tuple[str, str], tuple[float, float]] = {}
         #: Hosts without power.
@@ -57,7 +59,7 @@ class SimNetwork:
                         self._travel(end, packet, self.time.now_s)
 
     def heal(self) -> None:
-        for a, b in list(self.cut):
+        for a, b in [way for way in self.cut if way not in self.lasting]:
             self.unblock(a, b)
         self.late.clear()
 

@@ -32,10 +32,12 @@ from tests.sim.nodes.modes import checker
 from tests.sim.nodes.modes.workload import ModesWork
 from tests.sim.nodes.progress import FlowsWork, ProgressWatch
 from tests.sim.nodes.trace import silence
+from tests.sim.nodes.workers import checker as workers_checker
+from tests.sim.nodes.workers.workload import WorkersWork
 from tests.sim.nodes.workload import NAMESPACE, Work
 
 #: Duration of a simulation, in virtual seconds.
-SECONDS = 600.0
+SECONDS = Work.seconds
 #: After the last fault, all nodes must be ready again within this time.
 RECOVERY_S = 40.0
 #: Once all jobs are paused, all runs must end within this time. The longest run takes 32 seconds and may have to wait
@@ -51,6 +53,12 @@ TIMERS = (
     Timers(200, 800, 1_600, 4_000, 800, 2_400, 3_400),
     Timers(200, 700, 3_000, 3_500, 700, 2_200, 3_000),
     Timers(400, 2_000, 3_500, 8_000, 1_600, 4_800, 7_000),
+)
+
+#: The same for `--work workers`. Raft's heartbeats are rare, because they take most of the time of a simulation.
+WORKERS_TIMERS = (
+    Timers(600, 1_800, 3_000, 6_000, 1_500, 3_600, 5_200, worker_lease_ms=15_000),
+    Timers(500, 1_500, 2_200, 5_000, 1_200, 3_000, 4_200, worker_lease_ms=10_000),
 )
 
 #: Pairs of the shortest and the longest latency of the network. The seed chooses one pair.
@@ -91,7 +99,7 @@ ONLY_PLAIN = "jyv"
 #: `--work long` and `--work flows` leave out the faults that are about load and clients.
 NOT_LONG = "jv"
 #: Value of `--work` -> what the clients do.
-WORKS: dict[str, type[Work]] = {"plain": Work, "modes": ModesWork, "long": LongWork, "flows": FlowsWork}
+WORKS: dict[str, type[Work]] = {"plain": Work, "modes": ModesWork, "long": LongWork, "flows": FlowsWork, "workers": WorkersWork,}
 
 
 def plan_of(
@@ -105,12 +113,15 @@ def plan_of(
     if work == "modes":
         members = members or random.Random(f"modes members {seed}").choice(MODES_MEMBERS)
         faults = "".join(letter for letter in faults if letter not in ONLY_PLAIN)
+    if work == "workers":
+        members = members or 3
+        faults = "".join(letter for letter in faults if letter not in ONLY_PLAIN)
     if work in ("long", "flows"):
         faults = "".join(letter for letter in faults if letter not in NOT_LONG)
     return Plan(
         seed=seed,
         members=members or rng.choice((3, 3, 3, 3, 5)),
-        timers=rng.choice(TIMERS),
+        timers=rng.choice(WORKERS_TIMERS if work == "workers" else TIMERS),
         journal_bytes_max=journal_bytes_max,
         tail_entries=tail_entries,
         latency_s=rng.choice(LATENCIES_S[:2] if narrow else LATENCIES_S),
@@ -213,6 +224,7 @@ class Simulation:
         self.faults.end()
         if cluster.findings:
             return
+        self.work.end_faults()
         healed_s = time.now_s
         unserved = {host.name for host in cluster.hosts.values()}
         for host in cluster.hosts.values():
@@ -250,6 +262,8 @@ class Simulation:
         work, ledgers, ran = self.work, self.ledgers, self.cluster.ran
         if isinstance(work, ModesWork):
             return checker.violations_of(work, ledgers, ran, end_s, read_s)
+        if isinstance(work, WorkersWork):
+            return workers_checker.violations_of(work.records, ledgers, ran, end_s, read_s)
         return violations_of(work.history, work.records, ledgers, ran, end_s, read_s)
 
     async def _write_until_taken(self, host: Host, unserved: set[str]) -> None:
@@ -331,7 +345,7 @@ class Simulation:
         nodes = [host.node for host in cluster.hosts.values() if host.node is not None]
         return Result(
             seed=self.plan.seed,
-            findings=cluster.findings,
+            findings=list(cluster.findings),  # later ones come from the garbage collector, which ends the tasks
             trace=cluster.trace,
             answered=answered,
             unknown=len(history) - answered,

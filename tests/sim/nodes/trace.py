@@ -30,7 +30,11 @@ class Trace:
 
     def tell(self, at_s: float, what: str, details: tuple[object, ...]) -> None:
         self._now_s = at_s
-        if what != "send":
+        if what == "send row":
+            a, b, raw = details
+            if self._messages and not raw.startswith(b"pcr_"):  # the first message of a connection is the token
+                self._line(f"  {a} -> {b} {_short(unpack(raw))}")
+        elif what != "send":
             self._line(f"{what} {' '.join(map(str, details))}")
         elif self._messages:
             a, b, raw = details

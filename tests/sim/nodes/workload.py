@@ -65,6 +65,8 @@ class Work:
         until_s: when the clients stop, in simulated seconds.
     """
 
+    #: The usual duration of a simulation, in virtual seconds.
+    seconds = 600.0
     #: How long jobs still run after the clients have finished.
     epilogue_s = 0.0
     #: How much longer than usual the last runs may take.
@@ -88,6 +90,9 @@ class Work:
             self.go(self._write_and_read(f"c{number}"))
         for number in range(JOBS):
             self.go(self._keep_job(number))
+
+    def end_faults(self) -> None:
+        """End the faults that this work injects itself. This class injects none."""
 
     @property
     def now_s(self) -> float:
