@@ -42,7 +42,7 @@ class Scene(QuietCluster):
         self.holder, self.other = self.followers
         job = Definition("long", ManualTrigger(), CommandTask(("work", str(seconds), str(seconds), "0", "1e9")))
         for host in self.cluster.hosts.values():
-            set_rate(host, rates[host is not self.holder])
+            host.set_rate(rates[host is not self.holder])
         # The job is pinned only to choose the first node. The lock keeps it from getting the value of a pinned job.
         self.put_job(replace(job, nodes=(self.holder.name,), lock="default/db", **keys))
         self.run_id = self.ask(self.leader, write(RunJob("default/long")))
@@ -84,13 +84,6 @@ class Scene(QuietCluster):
         """Send SIGUSR2 to the holder, and wait until its process has ended."""
         self.stop(self.holder, restart=True)
         self.run_until(lambda: not self.holder.up, 30)
-
-
-def set_rate(host: Host, rate: float) -> None:
-    """Change the speed of a host's monotonic clock, without a jump."""
-    now_s = host.cluster.time.now_s
-    local_s, host.rate = host.local_s(now_s), rate
-    host._origin_s += now_s - host.world_s(local_s)
 
 
 # A node that returns in time.

@@ -205,6 +205,12 @@ class Cluster:
                 "state machine safety", f"{name} and others differ in their states at {index} (restored: {restored})"
             )
 
+    def forget_log(self, after: int) -> None:
+        """Forget the entries after this index, and all leaders. A forced recovery uses their numbers again."""
+        self._entries = {index: seen for index, seen in self._entries.items() if index <= after}
+        self._digests = {index: seen for index, seen in self._digests.items() if index <= after}
+        self.leaders.clear()
+
     def frozen(self, index: int, machine: StateMachine) -> None:
         self._compare("snapshot", machine, index)
 

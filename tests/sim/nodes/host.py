@@ -380,6 +380,12 @@ class Host:
     def world_s(self, local_s: float) -> float:
         return self._origin_s + (local_s - 1_000.0) / self.rate
 
+    def set_rate(self, rate: float) -> None:
+        """Change the speed of the monotonic clock, without a jump."""
+        now_s = self.cluster.time.now_s
+        local_s, self.rate = self.local_s(now_s), rate
+        self._origin_s += now_s - self.world_s(local_s)
+
     def wall_ms(self, ahead_s: float = 0.0) -> int:
         return EPOCH_MS + round((self.cluster.time.now_s + ahead_s) * 1000) + self.wall_offset_ms
 

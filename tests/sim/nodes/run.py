@@ -57,8 +57,8 @@ TIMERS = (
 
 #: The same for `--work workers`. Raft's heartbeats are rare, because they take most of the time of a simulation.
 WORKERS_TIMERS = (
-    Timers(600, 1_800, 3_000, 6_000, 1_500, 3_600, 5_200, worker_lease_ms=15_000),
-    Timers(500, 1_500, 2_200, 5_000, 1_200, 3_000, 4_200, worker_lease_ms=10_000),
+    Timers(700, 2_200, 3_200, 6_000, 1_500, 3_600, 5_200, worker_lease_ms=15_000),
+    Timers(600, 1_900, 2_600, 5_500, 1_200, 3_400, 4_800, worker_lease_ms=10_000),
 )
 
 #: Pairs of the shortest and the longest latency of the network. The seed chooses one pair.
@@ -99,7 +99,13 @@ ONLY_PLAIN = "jyv"
 #: `--work long` and `--work flows` leave out the faults that are about load and clients.
 NOT_LONG = "jv"
 #: Value of `--work` -> what the clients do.
-WORKS: dict[str, type[Work]] = {"plain": Work, "modes": ModesWork, "long": LongWork, "flows": FlowsWork, "workers": WorkersWork,}
+WORKS: dict[str, type[Work]] = {
+    "plain": Work,
+    "modes": ModesWork,
+    "long": LongWork,
+    "flows": FlowsWork,
+    "workers": WorkersWork,
+}
 
 
 def plan_of(

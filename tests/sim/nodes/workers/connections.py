@@ -44,7 +44,9 @@ class MessageConnection(asyncio.Protocol):
 
     def send(self, message: bytes) -> None:
         if not self._transport.is_closing():
-            self._process.host.cluster.said_to_or_by_worker(self._process.host.name, self._transport.other.host, message)
+            self._process.host.cluster.said_to_or_by_worker(
+                self._process.host.name, self._transport.other.host, message
+            )
             self._transport.write(LENGTH.pack(len(message)) + message)
 
     async def receive(self) -> bytes | None:
@@ -54,7 +56,7 @@ class MessageConnection(asyncio.Protocol):
         return self._messages.popleft() if self._messages else None
 
     async def wait_received(self) -> None:
-        while self._transport.get_write_buffer_size() and not self._transport.is_closing():  # noqa: ASYNC110
+        while self._transport.get_write_buffer_size() and not self._transport.is_closing():
             await asyncio.sleep(0.1)
 
     def close(self) -> None:
