@@ -63,7 +63,7 @@ def arguments() -> argparse.Namespace:
         "--work",
         choices=tuple(WORKS),
         default="plain",
-        help="'modes': jobs of all modes; 'long': long runs; 'flows': backfills of chains of jobs; 'workers': on workers",
+        help="'modes': jobs of all modes; 'long': long runs; 'flows': backfills of chains; 'workers': jobs on workers",
     )
     parser.add_argument(
         "--families",

@@ -7,12 +7,14 @@ import pytest
 from peercron.consensus.journal import Journal
 from peercron.consensus.snapshot_store import SnapshotStore
 from peercron.core.commands.shared_state import PutKey
+from peercron.core.model.policies import Mode
 from peercron.daemon.recovery import SurvivingMember
 from peercron.node.snapshot_restore import SnapshotUpload, receive_snapshot, restore_snapshot
 from peercron.wire.snapshot_file import Header, SnapshotFileWriter
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.host import SimDataDir
 from tests.sim.nodes.run import plan_of, run
+from tests.sim.nodes.workers.hosts import WEB
 from tests.sim.nodes.workers.mutants import MUTANTS
 from tests.sim.nodes.workers.scene import WorkerScene
 from tests.sim.nodes.workers.workload import WorkersWork
@@ -22,7 +24,7 @@ pytestmark = pytest.mark.filterwarnings(
     "ignore:coroutine .* was never awaited", "ignore::pytest.PytestUnraisableExceptionWarning"
 )
 slow = pytest.mark.slow
-#: The scenes have the profile wan.
+#: The lease of a worker in the profile wan, which the scenes have.
 LEASE_S = 30
 
 
@@ -93,8 +95,8 @@ def voter_restarts_from_an_old_state() -> WorkerScene:
 def has_snapshot_with_worker(scene) -> bool:
     """Write something, and return whether the voter has saved a snapshot since the worker has joined."""
     before = SnapshotStore(scene.voter.disk).all()
-    scene.ask(scene.leader, write(PutKey("default", "k", bytes(8_000))))
-    scene.run(1)
+    scene.ask(scene.leader, write(PutKey("default", "k", bytes(500))))
+    scene.run(0.1)
     return SnapshotStore(scene.voter.disk).all() != before
 
 
@@ -169,6 +171,26 @@ def test_idle_workers_cause_no_log_entry() -> None:
     before = scene.state.index
     scene.run(2 * LEASE_S)
     assert (scene.state.index, scene.host.process.serves) == (before, True)
+
+
+@slow
+@pytest.mark.parametrize("at_leader", [False, True], ids=["follower", "leader"])
+def test_the_loss_of_a_voter_with_many_workers_ends_no_run_and_causes_no_further_election(at_leader) -> None:
+    """The simulator has neither TLS nor the cost of work, so this tests only the protocol."""
+    scene = WorkerScene(at_leader=at_leader)
+    hosts = [scene.host, *(scene.fleet.add(WEB) for _ in range(49))]
+    for host in hosts:
+        scene.cut(host, scene.others)
+        host.start()
+    scene.until(lambda: all(host.process.serves for host in hosts), 60)
+    scene.cluster.network.heal()
+    scene.begin_run(mode=Mode.PARALLEL, lost_after_ms=0)
+    scene.until(lambda: len(scene.cluster.alive) == len(hosts), 5)
+    elections = len(scene.cluster.leaders)
+    scene.voter.kill(power=True)
+    scene.run(LEASE_S + 5)
+    assert (len(scene.cluster.alive), len(scene.cluster.ran), scene.findings) == (len(hosts), len(hosts), set())
+    assert len(scene.cluster.leaders) == elections + at_leader
 
 
 # A restore and a forced recovery, while a worker has runs.

@@ -56,7 +56,7 @@ class WorkerScene(QuietCluster):
         task = CommandTask(("work", str(seconds), str(seconds), "0", "1e9"))
         self.put_job(Definition(name, ManualTrigger(), task, workers=(WEB,), **keys))
         run_id = self.ask(self.leader, write(RunJob(f"default/{name}")))
-        self.until(lambda: any(one.run_id == run_id for one in self.cluster.ran), 10)
+        self.until(lambda: any(one.run_id.partition("#")[0] == run_id for one in self.cluster.ran), 10)
         return run_id
 
     def states(self, run_id: str) -> list[str]:
