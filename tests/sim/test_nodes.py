@@ -89,8 +89,8 @@ def test_a_seed_gives_the_same_history_in_every_process() -> None:
 def test_a_letter_that_stands_for_no_fault_is_an_error() -> None:
     for mutant in MUTANTS.values():
         plan_of(0, mutant.faults)
-    with pytest.raises(ValueError, match="faults pakM: there is no fault M; the faults are p"):
-        plan_of(0, "pakM")
+    with pytest.raises(ValueError, match="faults pakZ: there is no fault Z; the faults are p"):
+        plan_of(0, "pakZ")
     with pytest.raises(ValueError, match="faults Zpy: there is no fault Z, y; the faults are p"):
         consensus_run.run(0, "Zpy")
 
