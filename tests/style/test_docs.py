@@ -217,6 +217,7 @@ def _bytes(size: int) -> str:
 #: Row in the tables of limits in docs/guarantees.md -> the limit.
 LIMITS: dict[str, int | str] = {
     "members": limits.MEMBERS_MAX,
+    "[workers](workers.md)": limits.WORKERS_MAX,
     "jobs": limits.JOBS_MAX,
     "jobs in one file": limits.JOBS_PER_FILE_MAX,
     "shortest `every`": f"{limits.EVERY_MS_MIN} ms",
