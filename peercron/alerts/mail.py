@@ -14,14 +14,17 @@ from email.message import EmailMessage
 from email.policy import SMTP
 from email.utils import formataddr, formatdate, parseaddr
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.alerts import sendmail_socket
 from peercron.alerts.failures import NotSent, Rejected
-from peercron.alerts.message import Message
 from peercron.alerts.smtp import Receipt, submit
 from peercron.config.mail_server import ascii_domain, parse_mail_server, read_password
-from peercron.config.settings import Settings
+
+if TYPE_CHECKING:  # a worker sends mail without the modules of alerts
+    from peercron.alerts.message import Message
+    from peercron.config.settings import Settings
+    from peercron.config.worker_settings import WorkerSettings
 
 #: Time limit for each answer of a mail server, and for the sendmail program.
 SERVER_S: Final = 15.0
@@ -43,7 +46,15 @@ class MailSettings:
     password_file: Path | None = None
 
 
-def mail_settings(settings: Settings, sender: str = "") -> MailSettings:
+class Letter(NamedTuple):
+    """A mail that is no alert. The fields mean what they mean in a `Message`."""
+
+    id: str
+    title: str
+    text: str
+
+
+def mail_settings(settings: Settings | WorkerSettings, sender: str = "") -> MailSettings:
     """Return how a node sends mail. `sender` replaces the node's own address."""
     sender = sender or settings.mail_from or f"peercron@{socket.gethostname()}"
     return MailSettings(settings.smtp, sender, settings.smtp_password_file)
@@ -62,7 +73,7 @@ def invalid_address(addresses: str) -> str | None:
 
 
 def send_mail(
-    settings: MailSettings, addresses: Sequence[str], message: Message, only: Container[str] | None = None
+    settings: MailSettings, addresses: Sequence[str], message: Message | Letter, only: Container[str] | None = None
 ) -> Receipt:
     """Send a message as mail. Raises NotSent, or OSError if the mail server cannot be used at all.
 
@@ -94,7 +105,7 @@ def _with_ascii_domain(address: str) -> str:
     return f"{local}@{ascii_domain(domain)}" if at else address
 
 
-def _mail_of(author: str, receivers: Sequence[str], message: Message, *, is_for_server: bool) -> bytes:
+def _mail_of(author: str, receivers: Sequence[str], message: Message | Letter, *, is_for_server: bool) -> bytes:
     """Return a mail. For a server it is ASCII, unless an address is not. sendmail converts a mail itself."""
     policy = SMTP.clone(cte_type="7bit") if is_for_server else SMTP.clone(linesep="\n")
     mail = EmailMessage(policy=policy.clone(utf8=not "".join([author, *receivers]).isascii()))

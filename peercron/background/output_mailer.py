@@ -12,26 +12,20 @@ import os
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from getpass import getuser
 from typing import Final
 
-from peercron.alerts.daemon_threads import in_daemon_thread
-from peercron.alerts.failures import NotSent, Rejected
-from peercron.alerts.mail import mail_settings, send_mail
-from peercron.alerts.message import Message
+from peercron.alerts.cron_subject import cron_subject
+from peercron.alerts.mail import mail_settings
+from peercron.alerts.output_mail import letter_of, try_mail
 from peercron.clock import Clock
 from peercron.core.doctor.finding import Finding, warning
-from peercron.core.model.task_kinds import CommandTask, Task
 from peercron.core.names import short_name
 from peercron.execution.output_copies import write_whole
 from peercron.node.port import NodePort
-from peercron.text.credentials import without_run_tokens
 from peercron.units import span
 
 log = logging.getLogger(__name__)
 
-#: A mail that cannot be sent is tried again for this long. A restart of the node restarts this period.
-TRIED_S_MAX: Final = 24 * 3_600.0
 FILE_NAME: Final = "mailed-outputs"
 #: First character of a line in the file. The rest of the line is the name of the output.
 MAILED, WAITS = "+", "?"
@@ -99,7 +93,7 @@ class OutputMailer:
     async def mail(self, name: str, run_id: str, token: int, output: bytes, tried_s: float) -> bool:
         """Mail an output if its job asks for that. Returns False if the output must be mailed later.
 
-        `tried_s` is the time since the first try. Once it reaches TRIED_S_MAX, a mail that fails is given up.
+        `tried_s` is the time since the first try. After a day, a mail that fails is given up.
         """
         job = self._node.state.jobs.get(run_id.partition("/")[0])
         if job is None or not job.definition.mailto:
@@ -110,20 +104,11 @@ class OutputMailer:
             return False
         definition, settings = job.definition, self._node.settings
         mail = mail_settings(settings, definition.mailfrom)
-        title = f"Cron <{_user_of(definition.task)}@{self._node.name}> {_command_of(definition.task)}"
-        text = without_run_tokens(output.decode(errors="replace"))
-        message = Message(f"{settings.cluster}-{run_id.replace('/', '.')}-{token}", title, text, ())
-        try:
-            addresses = definition.mailto.split(",")
-            receipt = await in_daemon_thread(send_mail, mail, addresses, message, self._deferred.get(name))
-        except (OSError, ValueError, NotSent) as error:
-            self.server_is_down = isinstance(error, OSError)
-            reason, is_done = str(error), isinstance(error, Rejected)
-        else:
-            reason, is_done = receipt.text if receipt.deferred or receipt.refused else "", not receipt.deferred
-            self._deferred[name] = frozenset(receipt.deferred)
-        if is_done := is_done or tried_s >= TRIED_S_MAX:
-            self._deferred.pop(name, None)
+        letter = letter_of(settings.cluster, (run_id, token), cron_subject(definition.task, self._node.name), output)
+        tried = await try_mail(mail, definition.mailto, letter, self._deferred.pop(name, frozenset()), tried_s)
+        reason, is_done, self.server_is_down = tried.reason, tried.is_done, tried.server_is_down
+        if not is_done:
+            self._deferred[name] = tried.deferred
         if reason:
             log.warning("output_not_mailed", extra={"run": run_id, "reason": reason, "given_up": is_done})
             self._failures.setdefault(job.uid, Failure(self._clock.wall_ms(), "")).reason = reason
@@ -146,23 +131,3 @@ class OutputMailer:
                 f"to read the output: peercron job logs {short_name(job.key)}"
             )
             yield warning("output_not_mailed", f"job {job.key}", what, advice)
-
-
-def _user_of(task: Task) -> str:
-    """Return the user that a command runs as."""
-    if isinstance(task, CommandTask) and task.user:
-        return task.user
-    try:
-        return getuser()
-    except (KeyError, OSError):  # a container may run with a uid that has no name
-        return str(os.getuid())
-
-
-def _command_of(task: Task) -> str:
-    """Return the first line of the task's command for the subject of a mail, or "" if the task is not a command."""
-    if not isinstance(task, CommandTask):
-        return ""
-    words = task.argv
-    if container := task.container:
-        words = (container.image, *filter(None, [container.entrypoint]), *container.command)
-    return (task.shell or " ".join(words)).strip().partition("\n")[0]

@@ -140,7 +140,7 @@ class OutputSender:
             data = await asyncio.to_thread(gzip.compress, output, 6, mtime=0) if left else b""
             if Copy.NODE in left and await self._send(name, run_id, data):
                 left.discard(Copy.NODE)
-            if Copy.ARCHIVE in left and await self._archive(run_id, token, data):
+            if Copy.ARCHIVE in left and await self.archive(run_id, token, data):
                 left.discard(Copy.ARCHIVE)
             tried_s = self._unsent[name].last_s - self._unsent[name].first_s
             if Copy.MAIL in left and await self.mailer.mail(name, run_id, token, output, tried_s):
@@ -153,11 +153,11 @@ class OutputSender:
         """Send an output to a second node. Returns False if no node has accepted it."""
         own = next((m.info.id for m in self._node.state.members.values() if m.info.name == self._node.name), "")
         for member in keepers(self._node.state, run_id, own)[:TRIED_MAX]:
-            if await self._put(member, name, data):
+            if await self.put(member, name, data):
                 return True
         return False
 
-    async def _archive(self, run_id: str, token: int, data: bytes) -> bool:
+    async def archive(self, run_id: str, token: int, data: bytes) -> bool:
         """Write an output to the archive. Returns False if the write failed."""
         archive, run = self._node.settings.archive, find_run(self._node.state, run_id)
         if archive is None or run is None:
@@ -169,7 +169,8 @@ class OutputSender:
             return False
         return True
 
-    async def _put(self, member: Member, name: str, data: bytes) -> bool:
+    async def put(self, member: Member, name: str, data: bytes) -> bool:
+        """Send a compressed output to a member. Returns whether it has stored the copy."""
         node, certificates = self._node, self._certificates
         credential = root_credential(node.credential_key, node.settings.cluster, self._clock.wall_ms())
         with suppress(aiohttp.ClientError, OSError, TimeoutError):

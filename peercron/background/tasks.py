@@ -18,6 +18,7 @@ from peercron.background import (
 )
 from peercron.background.outgoing_session import open_session
 from peercron.background.periodic_loop import repeating
+from peercron.background.worker_outputs import WorkerOutputs
 from peercron.clock import Clock
 from peercron.execution.output_copies import OutputCopies
 from peercron.net.tls.certificates import NodeCertificates
@@ -47,6 +48,7 @@ class BackgroundTasks:
     async def start(self) -> None:
         """Start the tasks. Each one pauses before its first action."""
         node, clock, certificates = self._node, self._clock, self._certificates
+        node.keep_worker_outputs(WorkerOutputs(node, self.output_sender, self.output_copies).keep)
         retention = output_retention.OutputRetention(node, clock, self.output_copies.folder)
         alerts = alert_sender.AlertSender(node, clock, self.outbox)
         problems = problem_watcher.ProblemWatcher(node, clock, certificates)

@@ -287,6 +287,13 @@ WORKER_FIELDS = (
     _as_for_nodes("import", "Python module whose Job classes this worker runs; repeatable. It defines no jobs."),
     *map(_as_for_nodes, ("import_env", "runs_max", "lost_after_max")),
     _as_for_nodes("output_max", "Maximum total size of the outputs of this worker's runs. Default: 256MiB."),
+    _as_for_nodes("keep_output", "How long this worker keeps the outputs of its runs. Default: no limit."),
+    _as_for_nodes(
+        "smtp",
+        "Mail server for job output: HOST:PORT, or with a login smtp://USER@HOST:587 or smtps://USER@HOST:465. "
+        "Default: the sendmail program of this host.",
+    ),
+    *map(_as_for_nodes, ("smtp_password_file", "mail_from")),
     _as_for_nodes(
         "proxy",
         "Forward proxy for HTTP jobs, such as http://proxy:3128. With env, HTTPS_PROXY and HTTP_PROXY name it. "

@@ -264,6 +264,23 @@ class ValueReader:
             self.warn("no_proxy_variable", "--proxy env has no effect, because HTTPS_PROXY and HTTP_PROXY are not set")
         return proxy
 
+    def smtp(self) -> str:
+        text: str = self.get("smtp")
+        path: Path | None = self.get("smtp_password_file")
+        try:
+            server = parse_mail_server(text) if text else None
+            if path is not None and (server is None or not server.user or server.password):
+                self.wrong("smtp_password_file", "requires --smtp like smtp://USER@HOST:587, without a password")
+            elif path is not None:
+                read_password(path)
+            elif server is not None and server.user and not server.password:
+                self.wrong("smtp", "has a user, but no password; give --smtp-password-file, or write USER:PASSWORD")
+        except ValueError as error:
+            self.wrong("smtp", str(error))
+        except OSError as error:
+            self.wrong("smtp_password_file", str(error))
+        return text
+
     def runs_max(self) -> int:
         number: int = self.get("runs_max")
         if not NODE_RUNS_MAX_MIN <= number <= NODE_RUNS_MAX_MAX:
@@ -524,23 +541,6 @@ class _SettingsReader(ValueReader):
                 f"{text} is shorter than a restart; must be at least {REMOVE_DEAD_AFTER_MS_MIN // 1000}s",
             )
         return after_ms
-
-    def smtp(self) -> str:
-        text: str = self.get("smtp")
-        path: Path | None = self.get("smtp_password_file")
-        try:
-            server = parse_mail_server(text) if text else None
-            if path is not None and (server is None or not server.user or server.password):
-                self.wrong("smtp_password_file", "requires --smtp like smtp://USER@HOST:587, without a password")
-            elif path is not None:
-                read_password(path)
-            elif server is not None and server.user and not server.password:
-                self.wrong("smtp", "has a user, but no password; give --smtp-password-file, or write USER:PASSWORD")
-        except ValueError as error:
-            self.wrong("smtp", str(error))
-        except OSError as error:
-            self.wrong("smtp_password_file", str(error))
-        return text
 
     def beat(self) -> str:
         text: str = self.get("beat")

@@ -14,7 +14,13 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from peercron.config.fields import WORKER_FIELDS, gather, misspelt_variables
-from peercron.config.settings import OUTPUT_BYTES_MAX, OUTPUT_BYTES_MAX_MIN, SettingsWarning, ValueReader
+from peercron.config.settings import (
+    KEEP_OUTPUT_MS_MIN,
+    OUTPUT_BYTES_MAX,
+    OUTPUT_BYTES_MAX_MIN,
+    SettingsWarning,
+    ValueReader,
+)
 from peercron.core.limits import LOST_AFTER_MS_MAX, MEMBERS_MAX, NODE_RUNS_MAX
 from peercron.errors import ConfigError, Problem
 from peercron.net.address import is_loopback
@@ -54,6 +60,10 @@ class WorkerSettings:
     lost_after_max_ms: int = LOST_AFTER_MS_MAX
     stop_wait_ms: int = 1_000
     output_bytes_max: int = OUTPUT_BYTES_MAX
+    keep_output_ms: int = 0
+    smtp: str = field(default="", repr=False)
+    smtp_password_file: Path | None = None
+    mail_from: str = ""
     proxy: ForwardProxy = field(default_factory=ForwardProxy)
     guardian_socket: Path | None = None
     has_parent: bool = False
@@ -99,6 +109,9 @@ def load_worker(flags: Mapping[str, object], environ: Mapping[str, str]) -> Work
         lost_after_max_ms=read.duration_ms("lost_after_max", 0),
         stop_wait_ms=EPHEMERAL_STOP_WAIT_MS if waits_long else read.duration_ms("stop_wait", 0),
         output_bytes_max=read.size("output_max", OUTPUT_BYTES_MAX_MIN),
+        keep_output_ms=read.duration_ms("keep_output", KEEP_OUTPUT_MS_MIN),
+        smtp=read.smtp(),
+        **{key: read.get(key) for key in ("smtp_password_file", "mail_from")},
         proxy=read.proxy(environ),
         **{key: read.get(key) for key in ("token_file", "insecure", "ephemeral", "dc", "import_env")},
         **{key: read.get(key) for key in ("guardian_socket", "log_format", "log_level")},

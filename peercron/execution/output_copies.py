@@ -16,6 +16,8 @@ from peercron.execution.process_attempts import file_stem
 #: Names of output files, as `file_stem` makes them.
 _NAME = re.compile(r"\d{1,18}-[A-Za-z0-9%._-]{1,180}\.log")
 SUFFIX = ".gz"
+#: A compressed output can be a little longer than the output itself.
+COPY_BYTES_MAX = OUTPUT_FILE_BYTES_MAX + OUTPUT_FILE_BYTES_MAX // 100
 #: The node removes old copies each time it has added this many new ones.
 PRUNE_EVERY = 100
 
@@ -45,18 +47,23 @@ class OutputCopies:
         """
         if _NAME.fullmatch(name) is None:
             raise ValueError("the name in the URL is not the name of an output")
-        gzip = zlib.decompressobj(wbits=31)
-        try:
-            output = gzip.decompress(data, OUTPUT_FILE_BYTES_MAX + 1)
-        except zlib.error:
-            raise ValueError("must be compressed with gzip") from None
-        if not gzip.eof or len(output) > OUTPUT_FILE_BYTES_MAX:
-            raise ValueError(f"must be complete, and at most {OUTPUT_FILE_BYTES_MAX} bytes long when unpacked")
+        check_copy(data)
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_whole(self.folder / f"{name}{SUFFIX}", data)
         self._added += 1
         if self._added % PRUNE_EVERY == 0:
             prune(self.folder, keep=(), files_max=OUTPUT_FILES_MAX, bytes_max=self._bytes_max)
+
+
+def check_copy(data: bytes) -> None:
+    """Raise ValueError unless the bytes are one compressed output, and nothing more."""
+    gzip = zlib.decompressobj(wbits=31)
+    try:
+        output = gzip.decompress(data, OUTPUT_FILE_BYTES_MAX + 1)
+    except zlib.error:
+        raise ValueError("must be compressed with gzip") from None
+    if not gzip.eof or gzip.unused_data or len(output) > OUTPUT_FILE_BYTES_MAX:
+        raise ValueError(f"must be complete, and at most {OUTPUT_FILE_BYTES_MAX} bytes long when unpacked")
 
 
 def archive_path(archive: Path, run: Run, token: int) -> Path:

@@ -25,8 +25,10 @@ from peercron.node.history_writer import History
 from peercron.node.jobs_from_modules import JobImports, ModuleResult
 from peercron.node.node import Node
 from peercron.node.workers.connections import Origin, WorkerConnection
+from peercron.node.workers.output_uploads import OutputKeeper
 from peercron.telemetry.counters import Counters, Gauges
 from peercron.units import counted
+from peercron.wire.worker_messages import OutputPiece
 
 #: The lowest feature level in which a proposal contains the name of its caller.
 AUDIT_LEVEL: Final = level_of_named_field(Proposal, "by")
@@ -203,6 +205,14 @@ class NodeApi:
 
     async def serve_worker(self, connection: WorkerConnection, origin: Origin) -> None:
         await self._node.workers.serve(connection, origin)
+
+    async def read_worker_output(self, worker_id: str, run_id: str, token: int, offset: int) -> OutputPiece | None:
+        workers = self._node.workers
+        worker = workers.served.get(worker_id)
+        return None if worker is None else await workers.reads.read(worker, run_id, token, offset)
+
+    def keep_worker_outputs(self, keeper: OutputKeeper) -> None:
+        self._node.workers.uploads.keeper = keeper
 
     def alive(self) -> bool:
         return self._node.driver.halt_reason is None

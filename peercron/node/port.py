@@ -19,7 +19,9 @@ from peercron.history.damage import Loss
 from peercron.history.history_file import Answer, Gap, Question
 from peercron.node.jobs_from_modules import ModuleResult
 from peercron.node.workers.connections import Origin, WorkerConnection
+from peercron.node.workers.output_uploads import OutputKeeper
 from peercron.telemetry.counters import Counters, Gauges
+from peercron.wire.worker_messages import OutputPiece
 
 
 class HistoryPort(Protocol):
@@ -169,6 +171,14 @@ class NodePort(Protocol):
 
     async def serve_worker(self, connection: WorkerConnection, origin: Origin) -> None:
         """Authenticate the worker on a new connection, and serve it until either side closes the connection."""
+        ...
+
+    async def read_worker_output(self, worker_id: str, run_id: str, token: int, offset: int) -> OutputPiece | None:
+        """Ask a worker for a piece of an output. None: this node does not serve it, or got no answer in time."""
+        ...
+
+    def keep_worker_outputs(self, keeper: OutputKeeper) -> None:
+        """Set the function that stores the outputs which workers upload to this node."""
         ...
 
     def alive(self) -> bool:

@@ -205,7 +205,7 @@ class Confirmed:
 @_message("answer")
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """Answers a `Report` or an `UploadOutput`. If the command has changed the assignments, they are sent first.
+    """Answers a `Report` or an `UploadOutput`. Changed assignments and checks are sent first.
 
     A report about an attempt that is not this worker's live attempt is refused with `stale_token`.
     """
@@ -246,7 +246,7 @@ class Spec:
     #: The job's keys of the same names.
     mailto: str = ""
     mailfrom: str = ""
-    #: True: the worker uploads the output when the attempt has ended.
+    #: True: the worker uploads the output when the attempt has ended. False: only if it has not succeeded.
     upload: bool = True
 
 

@@ -15,6 +15,8 @@ from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, Executor
 from peercron.execution.supervisor import Supervisor
 from peercron.host.locked_directory import LockedDirectory
+from peercron.probes.schedule import ProberProtocol
+from peercron.probes.single_probe import Prober
 from peercron.worker.connections import Connector
 from peercron.worker.temporary_directory import TemporaryDirectory
 from peercron.worker.websockets import WebSocketConnector
@@ -43,6 +45,10 @@ class WorkerDependencies:
 
     def connector(self) -> Connector:
         return WebSocketConnector(self.settings)
+
+    def prober(self) -> ProberProtocol:
+        """Return the object that runs the probes of health checks."""
+        return Prober()
 
     def executor(self, data_dir: Path, on_started: OnStarted, on_finished: OnFinished) -> Executor:
         """Return the supervisor, which runs this worker's attempts."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import replace
 
 from peercron.clock import Clock
@@ -19,15 +19,15 @@ class ReceivedAssignments:
 
     level = LEVEL
 
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
+    def __init__(self, clock: Clock, on_launch: Callable[[Spec], None] = lambda _: None) -> None:
+        self._clock, self._on_launch = clock, on_launch
         #: Variables that this worker adds to those of each spec.
         self.variables: dict[str, str] = {}
         #: The newest list of the current session. None: there is none yet.
         self.newest: Assigned | None = None
         self._attempts: dict[Key, tuple[Assignment, AttemptTerms]] = {}
         #: Specs of attempts that are not launched yet.
-        self._specs: dict[Key, AttemptSpec] = {}
+        self._specs: dict[Key, Spec] = {}
 
     def __len__(self) -> int:
         return len(self._attempts)
@@ -41,7 +41,7 @@ class ReceivedAssignments:
     def add_spec(self, message: Spec, launched: Collection[Key]) -> None:
         key = message.spec.run_id, message.spec.token
         if self._may_need(key) and key not in launched:
-            self._specs[key] = message.spec
+            self._specs[key] = message
 
     def end_session(self) -> None:
         self.newest, self._attempts, self._specs = None, {}, {}
@@ -73,8 +73,11 @@ class ReceivedAssignments:
         return self.is_stopping
 
     def spec(self, key: Key, *, held: bool) -> AttemptSpec | None:
-        spec = self._specs.pop(key, None)
-        return None if spec is None else replace(spec, env={**spec.env, **self.variables}, held=held)
+        message = self._specs.pop(key, None)
+        if message is None:
+            return None
+        self._on_launch(message)
+        return replace(message.spec, env={**message.spec.env, **self.variables}, held=held)
 
     def state_of(self, key: Key) -> AttemptState | None:
         return self._attempts[key][0].state if key in self._attempts else None

@@ -9,11 +9,11 @@ from typing import NamedTuple
 from peercron.core.command_result import Verdict
 from peercron.core.commands import Command
 from peercron.errors import NoLeader, OutcomeUnknown
-from peercron.wire.worker_messages import REPORTS_IN_FLIGHT_MAX, Answer, Report, Reported
+from peercron.wire.worker_messages import REPORTS_IN_FLIGHT_MAX, Answer, Report, Reported, UploadOutput
 
 
 class _Pending(NamedTuple):
-    report: Report
+    report: Report | UploadOutput
     future: asyncio.Future[Verdict]
     timer: asyncio.TimerHandle
 
@@ -22,7 +22,7 @@ class Reports:
     """The reports that wait for a verdict. Each ends with its timeout, so their number follows that of the attempts."""
 
     def __init__(self) -> None:
-        self._send: Callable[[Report], None] | None = None
+        self._send: Callable[[Report | UploadOutput], None] | None = None
         self._last_number = 0
         self._pending: dict[int, _Pending] = {}
         #: Numbers of the pending reports that the current connection has not carried, oldest first.
@@ -33,15 +33,19 @@ class Reports:
     def submit(self, command: Command, timeout_s: float) -> asyncio.Future[Verdict]:
         """Return the future verdict. It raises NoLeader or OutcomeUnknown if there is none within the timeout."""
         assert isinstance(command, Reported), "validation keeps modes with other reports away from workers"
+        return self.ask(lambda number: Report(number, command), timeout_s)
+
+    def ask(self, numbered: Callable[[int], Report | UploadOutput], timeout_s: float) -> asyncio.Future[Verdict]:
+        """Do as `submit` does, with the message that `numbered` makes for a number."""
         loop = asyncio.get_running_loop()
         number = self._last_number = self._last_number + 1
         future: asyncio.Future[Verdict] = loop.create_future()
         timer = loop.call_later(timeout_s, self._settle, number, None)
-        self._pending[number], self._unsent[number] = _Pending(Report(number, command), future, timer), None
+        self._pending[number], self._unsent[number] = _Pending(numbered(number), future, timer), None
         self._send_more()
         return future
 
-    def use(self, send: Callable[[Report], None] | None) -> None:
+    def use(self, send: Callable[[Report | UploadOutput], None] | None) -> None:
         """Send all pending reports over a new connection. None: there is no connection now."""
         self._send, self._in_flight, self._unsent = send, set(), dict.fromkeys(self._pending)
         self._send_more()

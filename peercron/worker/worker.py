@@ -17,8 +17,11 @@ from peercron.execution.interfaces import AttemptResult
 from peercron.reconciler.reconciler import Reconciler
 from peercron.version import __version__
 from peercron.wire import worker_messages as wire
+from peercron.worker import output_files
+from peercron.worker.health_checks import WorkerHealth
 from peercron.worker.identity import IdentityFile
 from peercron.worker.injected_dependencies import WorkerDependencies
+from peercron.worker.output_deliveries import OutputDeliveries
 from peercron.worker.received_assignments import ReceivedAssignments
 from peercron.worker.session import WorkerSession
 from peercron.worker.voter_addresses import VoterAddresses
@@ -34,7 +37,7 @@ MARK_S: Final = 1.0
 #: The longest time between TERM and KILL for the attempts of a stopping worker, and how much longer it waits for them.
 GRACE_S: Final = 5.0
 KILL_WAIT_S: Final = 5.0
-#: Timeout for the last reports, and then for the end of the session. It allows for a change of the voter.
+#: Timeout for the last reports, for the outputs, and for the end of the session. It allows for a change of the voter.
 LEAVE_S: Final = 5.0
 
 NEEDS_TOKEN: Final = (
@@ -76,7 +79,12 @@ class Worker:
         self._connector = dependencies.connector()
         self._addresses = VoterAddresses(settings.addresses, dependencies.rng, insecure=settings.insecure)
         self.session = WorkerSession(self, self._file, self._connector, self._addresses, clock, dependencies.rng)
-        self._assignments = ReceivedAssignments(clock)
+        self._assignments = ReceivedAssignments(clock, self._attempt_launching)
+        self._deliveries = OutputDeliveries(
+            settings, self._data_dir.path, self.supervisor, self.session, self._assignments.has_ended, dependencies.rng
+        )
+        self._clock, self._health = clock, WorkerHealth(self.id, self.session.reports, dependencies.prober())
+        self._reads: asyncio.Queue[wire.ReadOutput] = asyncio.Queue(output_files.READS_MAX)
         self._reconciler = Reconciler(
             node_id=self.id,
             source=self._assignments,
@@ -107,7 +115,9 @@ class Worker:
             self._data_dir.close()
             raise
         self._reconciler.inherit()
-        self._tasks.append(asyncio.create_task(self._keep_session()))
+        self._deliveries.load()
+        loops = (self._keep_session, self._answer_reads, self._remove_old_outputs, *self._deliveries.loops)
+        self._tasks += [asyncio.create_task(loop()) for loop in loops]
         if self.settings.imports:
             self._tasks.append(asyncio.create_task(self.import_modules()))
 
@@ -117,6 +127,8 @@ class Worker:
             if each.document is None:
                 more = {"traceback": each.traceback} if each.traceback else {}
                 log.error("import_failed", extra={"module_name": each.module, "reason": each.problem} | more)
+            elif again:
+                log.info("module_reloaded", extra={"module_name": each.module})
 
     async def stop(self, *, restart: bool = False) -> None:
         """Take no new runs, wait for the attempts, end them and the session, and close all.
@@ -158,15 +170,20 @@ class Worker:
         match message:
             case wire.Assigned():
                 self._assignments.replace_all(message)
+                self._deliveries.assignments_changed()
                 self._check_soon()
             case wire.Spec():
                 self._assignments.add_spec(message, self.supervisor.running)
                 self._check_soon()
-            case wire.Checks() | wire.ReadOutput():
-                log.debug("message_ignored", extra={"kind": type(message).__name__})
+            case wire.Checks():
+                self._health.replace_all(message, self._file.identity.session)
+            case wire.ReadOutput():
+                with suppress(asyncio.QueueFull):
+                    self._reads.put_nowait(message)
 
     async def session_lost(self) -> None:
         self._assignments.end_session()
+        self._health.end_session()
         if not self.session.is_last:
             await self.supervisor.end_unextended("this worker's session has ended")
 
@@ -177,6 +194,17 @@ class Worker:
 
     def _attempt_finished(self, result: AttemptResult) -> None:
         self._reconciler.finished(result)
+        self._deliveries.finished(result)
+
+    def _attempt_launching(self, message: wire.Spec) -> None:
+        self._deliveries.launching(message)
+
+    async def _answer_reads(self) -> None:
+        while True:
+            self.session.send(await output_files.read_piece(self.supervisor, await self._reads.get()))
+
+    async def _remove_old_outputs(self) -> None:
+        await output_files.keep_removing(self._data_dir.path / "output", self.settings, self.supervisor, self._clock)
 
     def _describe(self) -> MemberInfo:
         settings = self.settings
@@ -236,10 +264,12 @@ class Worker:
                     await asyncio.sleep(POLL_S)
 
     async def _leave(self) -> None:
-        """Deliver the last reports, and end the session, so that the cluster need not wait for its expiry."""
+        """Deliver the last reports and outputs, and end the session, so that the cluster need not await its expiry."""
+        if not self.ended.is_set() and self.session.may_be_open:
+            await self._reconciler.settle(LEAVE_S)
+        await self._wait(self._deliveries.is_settled, LEAVE_S)
         if self.ended.is_set() or not self.session.may_be_open:
             return
-        await self._reconciler.settle(LEAVE_S)
         self.session.is_last = True
         command = ExpireSession(self.id, self._file.identity.session)
         try:
@@ -260,5 +290,6 @@ class Worker:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._health.close()
         await self._connector.close()
         self._data_dir.close()

@@ -183,6 +183,12 @@ class FakeNode:
     async def serve_worker(self, connection, origin) -> None:
         connection.close()
 
+    async def read_worker_output(self, worker_id, run_id, token, offset):
+        return None
+
+    def keep_worker_outputs(self, keeper):
+        self.keeper = keeper
+
     def run_log_path(self, run_id: str, token: int) -> Path | None:
         path = self.folder / f"{token}.log"
         return path if path.exists() else None

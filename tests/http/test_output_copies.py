@@ -13,10 +13,10 @@ from urllib.parse import quote, unquote
 
 import pytest
 
+from peercron.alerts import cron_subject, output_mail
 from peercron.alerts.failures import NotSent
 from peercron.alerts.message import Message
 from peercron.alerts.smtp import Receipt
-from peercron.background import output_mailer
 from peercron.background.output_retention import OutputRetention
 from peercron.background.output_sender import LOOK_EVERY_S, RECENT_S, OutputSender, keepers
 from peercron.core.commands.members import ExpireSession, OpenSession
@@ -151,7 +151,7 @@ async def test_the_output_of_a_job_is_mailed_once_as_cron_does(
     ],
 )
 def test_the_subject_of_a_container_has_its_image_and_command(container: Container, text: str) -> None:
-    assert output_mailer._command_of(CommandTask(container=container)) == text
+    assert cron_subject._command_of(CommandTask(container=container)) == text
 
 
 async def test_a_refused_mail_delays_nothing_else_and_is_retried_less_and_less_often(
@@ -167,8 +167,8 @@ async def test_a_refused_mail_delays_nothing_else_and_is_retried_less_and_less_o
     def no_name() -> str:
         raise KeyError("getpwuid(): uid not found: 4711")
 
-    monkeypatch.setattr(output_mailer, "send_mail", refuse)
-    monkeypatch.setattr(output_mailer, "getuser", no_name)
+    monkeypatch.setattr(output_mail, "send_mail", refuse)
+    monkeypatch.setattr(cron_subject, "getuser", no_name)
     owner, _ = await two_sites(start_site, tmp_path)
     await ended_attempt(owner, OUTPUT, mailto="nobody")
     sender = sender_of(owner)
@@ -189,7 +189,7 @@ async def test_a_mail_that_waits_is_sent_after_a_restart_or_given_up_after_a_day
         tried += 1
         raise NotSent("550 no such user")
 
-    monkeypatch.setattr(output_mailer, "send_mail", refuse)
+    monkeypatch.setattr(output_mail, "send_mail", refuse)
     owner, _ = await two_sites(start_site, tmp_path)
     await ended_attempt(owner, b"3 files\n", mailto="nobody")
     await sender_of(owner).send_new()
@@ -206,7 +206,7 @@ async def test_a_mail_that_waits_is_sent_after_a_restart_or_given_up_after_a_day
         "job default/hello",
         "mailing the job's output from n1 has failed for 2d 0h: 550 no such user",
     )
-    monkeypatch.setattr(output_mailer, "send_mail", lambda *_: Receipt("250 ok"))
+    monkeypatch.setattr(output_mail, "send_mail", lambda *_: Receipt("250 ok"))
     path = next((tmp_path / "data1" / "output").iterdir())
     path.rename(path.with_name(f"9{path.name}"))  # now it is the output of another attempt, which was not mailed yet
     await sender.send_new()
@@ -222,14 +222,14 @@ async def test_mails_that_wait_for_the_mail_server_are_sent_after_a_restart(
         tried.append(message.text)
         raise ConnectionRefusedError
 
-    monkeypatch.setattr(output_mailer, "send_mail", fail)
+    monkeypatch.setattr(output_mail, "send_mail", fail)
     owner, _ = await two_sites(start_site, tmp_path)
     for output in (b"first", b"second"):
         await ended_attempt(owner, output, mailto="ops")
     await sender_of(owner).send_new()
     assert len(tried) == 1, "the other mail would fail too"
     owner.clock.advance(2 * RECENT_S)
-    monkeypatch.setattr(output_mailer, "send_mail", lambda *given: tried.append(given[2].text) or Receipt("ok"))
+    monkeypatch.setattr(output_mail, "send_mail", lambda *given: tried.append(given[2].text) or Receipt("ok"))
     await sender_of(owner).send_new()  # a new sender, as after a restart of the node
     assert sorted(tried[1:]) == ["first", "second"]
 

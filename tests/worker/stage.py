@@ -60,9 +60,14 @@ class Executor:
         self._on_started, self._on_finished = on_started, on_finished
         self.running, self.ready, self.launched, self.extended = {}, set(), [], {}
         self.lease, self.detached = None, False
+        #: (run id, token) -> the file with its output.
+        self.outputs = {}
 
     async def start(self): ...
     def forget(self, *key): ...
+
+    def log_path(self, *key):
+        return self.outputs.get(key)
 
     def held(self):
         return list(self.running)

@@ -53,7 +53,12 @@ def is_output_copied(state: ClusterState, run_id: str, outcome: AttemptState) ->
     """
     parent_id, mark, number = run_id.partition("#")
     parent = find_run(state, parent_id) if mark else None
-    if parent is None or parent.shards <= SHARDS_SHOWN_MAX:
+    return parent is None or is_shard_output_copied(parent, number, outcome)
+
+
+def is_shard_output_copied(parent: Run, number: str, outcome: AttemptState) -> bool:
+    """Return what `is_output_copied` does, for the shard with this number."""
+    if parent.shards <= SHARDS_SHOWN_MAX:
         return True
     if outcome is AttemptState.SUCCEEDED:
         return False

@@ -16,8 +16,10 @@ from peercron.api import history as api
 from peercron.background.outgoing_session import url_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
+from peercron.core.model.runs import Run
 from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.runs import find_entry, find_run
+from peercron.core.queries.run_finder import RunFinder
+from peercron.core.queries.runs import find_entry
 from peercron.core.views.json_rows import instant
 from peercron.execution.output_search import Match, find_text
 from peercron.http.auth import forwarded_credentials
@@ -25,8 +27,8 @@ from peercron.http.endpoints import serves
 from peercron.http.errors import BadRequest
 from peercron.http.history_periods import start_ms
 from peercron.http.interfaces import CERTIFICATES, PEERS, node_of
+from peercron.http.outputs.stored import FORWARDED
 from peercron.http.request_parameters import fresh_state
-from peercron.http.routes.run_logs import FORWARDED
 from peercron.node.port import NodePort
 
 #: How long another node may take to search its outputs.
@@ -76,23 +78,25 @@ def _search(
 ) -> list[api.FoundLine]:
     """Search the outputs of this node's attempts, and the copies that it keeps of other nodes' outputs.
 
-    A copy is searched only if the node that ran the attempt is offline or unknown.
+    A copy is searched only if the node that ran the attempt is offline, unknown or a worker.
     """
-    folder = node.settings.data_dir
+    folder, runs = node.settings.data_dir, RunFinder()
 
     def is_wanted(run_id: str, _: int) -> bool:
         key = _job_of(state, run_id)
         return fnmatchcase(key, jobs) or fnmatchcase(key.partition("/")[2], jobs)
 
     def is_lost(run_id: str, token: int) -> bool:
-        member = state.members.get(_member_of(state, run_id, token))
-        return is_wanted(run_id, token) and (member is None or not member.open)
+        if not is_wanted(run_id, token):
+            return False
+        member = state.members.get(_member_of(state, runs.find(state, run_id), run_id, token))
+        return member is None or not member.open
 
     found: Iterator[tuple[Match, str]] = chain(
         ((match, node.name) for match in find_text(folder / "output", text, since_s, is_wanted)),
         ((match, "") for match in find_text(folder / "output-copies", text, since_s, is_lost)),
     )
-    return [_view(state, match, ran_on) for match, ran_on in islice(found, most)]
+    return [_view(state, runs.find(state, match.run_id), match, ran_on) for match, ran_on in islice(found, most)]
 
 
 def _job_of(state: ClusterState, run_id: str) -> str:
@@ -101,18 +105,17 @@ def _job_of(state: ClusterState, run_id: str) -> str:
     return job.key if job is not None else state.deleted_jobs.get(uid, "")
 
 
-def _member_of(state: ClusterState, run_id: str, token: int) -> str:
+def _member_of(state: ClusterState, run: Run | None, run_id: str, token: int) -> str:
     """Return the id of the member that ran an attempt, or "" if the state no longer records it."""
-    run = find_run(state, run_id)
     if run is not None:
         return next((attempt.member for attempt in run.tries if attempt.token == token), "")
     entry = find_entry(state, run_id)
     return entry.member if entry is not None and entry.token == token else ""
 
 
-def _view(state: ClusterState, match: Match, ran_on: str) -> api.FoundLine:
+def _view(state: ClusterState, run: Run | None, match: Match, ran_on: str) -> api.FoundLine:
     """Return a found line as JSON. Its `node` is `ran_on` if the state does not know which node ran the attempt."""
-    run, member = find_run(state, match.run_id), _member_of(state, match.run_id, match.token)
+    member = _member_of(state, run, match.run_id, match.token)
     slot = match.run_id.rpartition("/")[2].partition("#")[0]
     slot_ms = run.slot_ms if run is not None else int(slot) if slot.isdecimal() else None
     return {

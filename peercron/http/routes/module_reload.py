@@ -13,13 +13,15 @@ from peercron.api import module_reload as api
 from peercron.background.outgoing_session import url_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
+from peercron.core.queries.workers import worker_named
+from peercron.errors import Refused
 from peercron.http.auth import forwarded_credentials
 from peercron.http.commit import record_change
 from peercron.http.endpoints import serves
 from peercron.http.interfaces import CERTIFICATES, PEERS, node_of
+from peercron.http.outputs.stored import FORWARDED
 from peercron.http.request_parameters import fresh_state
 from peercron.http.routes.members import require_member
-from peercron.http.routes.run_logs import FORWARDED
 from peercron.node.port import NodePort
 
 #: How long a node may take to import its modules and to apply their jobs.
@@ -37,6 +39,9 @@ async def reload_modules(request: web.Request, body: api.ReloadBody) -> api.Relo
     a whole node failed, `problem` says why.
     """
     wanted, node, state = body.node, node_of(request), await fresh_state(request)
+    if wanted and all(each.info.name != wanted for each in state.members.values()) and worker_named(state, wanted):
+        advice = "send it SIGHUP on its host, for example with: systemctl reload peercron-worker"
+        raise Refused("not_found", f"{wanted} is a worker, and only members reload on request; {advice}")
     members = _members(state) if wanted is None else [state.members[require_member(state, wanted)]]
     if FORWARDED in request.headers:
         return {"nodes": [await _reload_here(node)]}

@@ -8,13 +8,10 @@ from aiohttp import web
 
 from peercron.api import runs as api
 from peercron.api.endpoint import NoQuery
-from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX
+from peercron.execution.output_copies import COPY_BYTES_MAX
 from peercron.http.endpoints import serves
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import OUTPUT_COPIES
-
-#: A compressed output can be a little longer than the output itself.
-BODY_BYTES_MAX = OUTPUT_FILE_BYTES_MAX + OUTPUT_FILE_BYTES_MAX // 100
 
 
 @serves(api.KEEP_OUTPUT)
@@ -23,8 +20,8 @@ async def put_output(request: web.Request, _: NoQuery) -> api.OutputKept:
     data = bytearray()
     async for chunk in request.content.iter_any():
         data += chunk
-        if len(data) > BODY_BYTES_MAX:
-            raise BadRequest("body", f"must have at most {BODY_BYTES_MAX} bytes", code="too_large", status=413)
+        if len(data) > COPY_BYTES_MAX:
+            raise BadRequest("body", f"must have at most {COPY_BYTES_MAX} bytes", code="too_large", status=413)
     try:
         await asyncio.to_thread(request.app[OUTPUT_COPIES].add, request.match_info["name"], bytes(data))
     except ValueError as error:

@@ -1,15 +1,13 @@
-"""Route of run logs: sends the output of an attempt from this node, or from another node that has it."""
+"""Route of run logs: sends the output of an attempt from this node, or from another node or a worker that has it."""
 
 from __future__ import annotations
 
 import asyncio
-import gzip
 import logging
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
 from urllib.parse import quote
 
 import aiohttp
@@ -18,31 +16,34 @@ from aiohttp import web
 from peercron.api import runs as api
 from peercron.background.outgoing_session import url_of
 from peercron.background.output_sender import keepers
-from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.core.queries.runs import find_run
+from peercron.core.queries.workers import worker_named
 from peercron.core.views.history import run_of_row
 from peercron.errors import Refused, RunNotFound
 from peercron.execution.output import split_tail
-from peercron.execution.output_copies import SUFFIX, archive_path
 from peercron.http.auth import authorize_again, forwarded_credentials
 from peercron.http.disconnects import is_disconnected
 from peercron.http.endpoints import serves_response
-from peercron.http.interfaces import CERTIFICATES, OUTPUT_COPIES, PEERS, node_of
+from peercron.http.interfaces import CERTIFICATES, PEERS, node_of
+from peercron.http.outputs.of_workers import Absent, WorkerLog, piece_here, pieces_here, ran_on_worker
+from peercron.http.outputs.stored import (
+    FORWARDED,
+    LOG_SOURCE,
+    Missing,
+    is_live,
+    marked_tail,
+    output_path,
+    read_chunk,
+)
 from peercron.http.request_parameters import fresh_state
 from peercron.net.tls.handshake_errors import reason_of, tls_errors
 from peercron.node.history_queries import find_old_run
 from peercron.node.port import NodePort
-from peercron.units import counted
 
 log = logging.getLogger(__name__)
 
-#: Request header of a forwarded request. A node that receives it does not forward the request again.
-FORWARDED = "Peercron-Forwarded"
-#: Response header that says where the text comes from: from the "file", or from the "tail" in the replicated state.
-LOG_SOURCE = "Peercron-Log"
 CHUNK_BYTES = 64 * 1024
 #: Maximum number of nodes that are asked for a copy of an output. The limit does not apply to old runs that exist only
 #: in the history: for those, all online nodes are asked.
@@ -58,15 +59,6 @@ LOST_ANSWER_S = 1.0
 
 class NoAnswer(Exception):
     """Another node did not send the output of an attempt. The message says why."""
-
-
-class Missing(NamedTuple):
-    """Why the output cannot be read from its file."""
-
-    cause: str
-    #: True: another node ran the attempt, and did not send the output. An empty output in the replicated state then
-    #: does not prove that the attempt wrote nothing.
-    elsewhere: bool
 
 
 @serves_response(api.READ_LOG)
@@ -85,6 +77,8 @@ async def run_log(request: web.Request, query: api.LogQuery) -> web.StreamRespon
     attempt = await _find_attempt(request, node, run, query)
     if attempt is None:
         return await _send(request, _one_chunk(""), "tail")
+    if ran_on_worker(node.state, attempt):
+        return await _send_worker_log(request, WorkerLog(request, run, attempt, offset), follow=follow)
     try:
         if forwarded := await _forward(request, node, attempt):
             return forwarded
@@ -93,10 +87,20 @@ async def run_log(request: web.Request, query: api.LogQuery) -> web.StreamRespon
         missing = Missing(str(error), elsewhere=True)
         if copied := await _forward_to_keeper(request, node, run, attempt):
             return copied
-    is_followed = follow and _is_live(node.state, run.id, attempt)
-    if _output_path(request, run, attempt.token) is None and not is_followed:
-        return await _send(request, _one_chunk(_marked_tail(attempt, missing)), "tail")
+    is_followed = follow and is_live(node.state, run.id, attempt)
+    if output_path(request, run, attempt.token) is None and not is_followed:
+        return await _send(request, _one_chunk(marked_tail(attempt, missing)), "tail")
     return await _send(request, _read_output(request, run, attempt, missing, offset=offset, follow=follow), "file")
+
+
+async def _send_worker_log(request: web.Request, output: WorkerLog, *, follow: bool) -> web.StreamResponse:
+    """Send the output of an attempt on a worker. Another member gets only one piece, or why there is none."""
+    first = await output.next_piece()
+    if FORWARDED in request.headers:
+        data, source = (b"", first.value) if isinstance(first, Absent) else (first, "file")
+        return web.Response(body=data, content_type="text/plain", headers={LOG_SOURCE: source})
+    source = "tail" if isinstance(first, Absent) and not follow else "file"
+    return await _send(request, output.chunks(first, follow=follow), source)
 
 
 async def _send_old_log(request: web.Request, node: NodePort, query: api.LogQuery) -> web.StreamResponse:
@@ -107,9 +111,13 @@ async def _send_old_log(request: web.Request, node: NodePort, query: api.LogQuer
         raise RunNotFound(run_id)
     if number not in (0, row.attempts):
         raise Refused("not_found", f"run {run_id} is old: only its last attempt, number {row.attempts}, is still known")
-    path = _output_path(request, run_of_row(row), row.token)
+    path = output_path(request, run_of_row(row), row.token)
     if path is not None:
         return await _send(request, _read_file(path, query.offset), "file")
+    if (worker := worker_named(node.state, row.nodes)) is not None:
+        wanted = (request, run_of_row(row), worker.info.id, row.token, query.offset)
+        if isinstance(first := await piece_here(*wanted), bytes):
+            return await _send(request, pieces_here(*wanted, first), "file")
     others = [member for member in node.state.members.values() if member.open and member.info.name != node.name]
     others.sort(key=lambda member: member.info.name not in row.nodes.split(","))
     for member in () if FORWARDED in request.headers else others:
@@ -117,34 +125,6 @@ async def _send_old_log(request: web.Request, node: NodePort, query: api.LogQuer
             return await _request_log(request, node, member, accept_tail=False)
     text = "... no node that is online has kept an output of this run ...\n" if row.attempts else ""
     return await _send(request, _one_chunk(text), "tail")
-
-
-def _output_path(request: web.Request, run: Run, token: int) -> Path | None:
-    """Return the path of an attempt's output file, or None if there is no such file.
-
-    The file may be the original, a copy on this node, or a copy in the archive.
-    `http.background.output_sender` makes the copies.
-    """
-    node = node_of(request)
-    path = node.run_log_path(run.id, token) or request.app[OUTPUT_COPIES].path(run.id, token)
-    if path is not None or node.settings.archive is None:
-        return path
-    archived = archive_path(node.settings.archive, run, token)
-    return archived if archived.is_file() else None
-
-
-def _marked_tail(attempt: Attempt, missing: Missing) -> str:
-    """Return the end of the output, which the replicated state keeps. If output is missing, the first line says why."""
-    before, text = split_tail(attempt.output_tail)
-    if before:
-        part = counted(before, "byte before this is", "bytes before this are")
-        return f"... {part} missing: {missing.cause} ...\n{text}"
-    # Release 0.2.0 cut long outputs without marking them. So treat a text of about the maximum length as cut.
-    if len(text.encode()) > OUTPUT_TAIL_BYTES_MAX - 4:
-        return f"... the output before this is missing: {missing.cause} ...\n{text}"
-    if not text and missing.elsewhere and attempt.state is AttemptState.LOST:
-        return f"... the output is missing: {missing.cause} ...\n"
-    return text
 
 
 async def _find_attempt(request: web.Request, node: NodePort, run: Run, query: api.LogQuery) -> Attempt | None:
@@ -165,11 +145,6 @@ async def _find_attempt(request: web.Request, node: NodePort, run: Run, query: a
     return matching[-1] if matching else None
 
 
-def _is_live(state: ClusterState, run_id: str, attempt: Attempt) -> bool:
-    run = state.runs.get(run_id)
-    return run is not None and run.live_attempt is not None and run.live_attempt.token == attempt.token
-
-
 async def _read_output(
     request: web.Request, run: Run, attempt: Attempt, missing: Missing, *, offset: int, follow: bool
 ) -> AsyncIterator[bytes]:
@@ -180,15 +155,15 @@ async def _read_output(
     node = node_of(request)
     while True:
         # First check whether the attempt is live, then read. In the other order, its last output could be missed.
-        is_live = follow and _is_live(node.state, run.id, attempt)
-        path = _output_path(request, run, attempt.token)
-        while chunk := await asyncio.to_thread(_read_chunk, path, offset):
+        goes_on = follow and is_live(node.state, run.id, attempt)
+        path = output_path(request, run, attempt.token)
+        while chunk := await asyncio.to_thread(read_chunk, path, offset, CHUNK_BYTES):
             offset += len(chunk)
             yield chunk
-        if not is_live or is_disconnected(request):
+        if not goes_on or is_disconnected(request):
             if path is None and (ended_run := find_run(node.state, run.id)):
                 ended = [each for each in ended_run.attempts if each.token == attempt.token]
-                yield "".join(_marked_tail(each, missing) for each in ended).encode()
+                yield "".join(marked_tail(each, missing) for each in ended).encode()
             return
         try:
             authorize_again(request)
@@ -198,22 +173,9 @@ async def _read_output(
 
 
 async def _read_file(path: Path, offset: int) -> AsyncIterator[bytes]:
-    while chunk := await asyncio.to_thread(_read_chunk, path, offset):
+    while chunk := await asyncio.to_thread(read_chunk, path, offset, CHUNK_BYTES):
         offset += len(chunk)
         yield chunk
-
-
-def _read_chunk(path: Path | None, offset: int) -> bytes:
-    """Return the next bytes of an output, or b"" at its end.
-
-    Raises:
-        FileNotFoundError: the output was removed while it was being sent.
-    """
-    if path is None:
-        return b""
-    with gzip.open(path) if path.suffix == SUFFIX else path.open("rb") as file:
-        file.seek(offset)
-        return file.read(CHUNK_BYTES)
 
 
 async def _one_chunk(text: str) -> AsyncIterator[bytes]:
@@ -259,7 +221,7 @@ async def _forward_to_keeper(
 
     No node is asked if the attempt is live or the whole output is already here (in a file or the replicated state).
     """
-    if _output_path(request, run, attempt.token) or _is_live(node.state, run.id, attempt):
+    if output_path(request, run, attempt.token) or is_live(node.state, run.id, attempt):
         return None
     is_cut = split_tail(attempt.output_tail)[0] or attempt.state is AttemptState.LOST
     for member in keepers(node.state, run.id, attempt.member)[:KEEPERS_ASKED_MAX] if is_cut else ():

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from peercron.wire.worker_messages import Answer, Assigned, Expired, FromVoter, Rejected, pack
+from peercron.wire.worker_messages import Answer, Assigned, Expired, FromVoter, Rejected, WorkerCheck, pack
 
 
 class WorkerConnection(Protocol):
@@ -56,6 +57,11 @@ class ServedWorker:
     answers: list[Answer] = field(default_factory=list)
     #: Number of reports that have arrived and whose answer was not sent yet.
     unanswered: int = 0
+    #: The last list of health checks that the worker got, and the facts by which they were chosen. None: it got none.
+    checks: tuple[WorkerCheck, ...] | None = None
+    checks_basis: tuple[int, ...] = ()
+    #: Held while the worker is asked for output.
+    reading: asyncio.Lock = field(default_factory=asyncio.Lock)
     is_closed: bool = False
 
     def send(self, message: FromVoter) -> None:

@@ -24,10 +24,13 @@ from peercron.node.state_machine import StateMachine
 from peercron.node.workers import admission
 from peercron.node.workers.admission import SharedBarrier, unavailable
 from peercron.node.workers.background_tasks import Tasks
+from peercron.node.workers.check_lists import CheckLists
 from peercron.node.workers.connections import Origin, ServedWorker, WorkerConnection
 from peercron.node.workers.fair_proposals import FairProposals
 from peercron.node.workers.heartbeats import HeartbeatRelay
 from peercron.node.workers.leases import WorkerLeases
+from peercron.node.workers.output_reads import OutputReads
+from peercron.node.workers.output_uploads import OutputUploads
 from peercron.node.workers.report_checks import check_report
 from peercron.node.workers.updates import Updates
 from peercron.wire.worker_messages import (
@@ -37,6 +40,7 @@ from peercron.wire.worker_messages import (
     Heartbeat,
     Hello,
     MalformedMessage,
+    OutputPiece,
     Rejected,
     Report,
     UploadOutput,
@@ -88,13 +92,16 @@ class WorkerServer:
         )
         #: Worker id -> the worker on its newest connection.
         self.served: dict[str, ServedWorker] = {}
+        self.reads, self.uploads, self._checks = OutputReads(), OutputUploads(machine), CheckLists(machine)
         #: Type of a message -> its handler, which must not block. Messages without a handler are ignored.
         self.handlers: dict[type, Callable[[ServedWorker, Any], None]] = {
             Report: self._on_report,
-            UploadOutput: self._refuse_upload,
+            UploadOutput: self.uploads.on_upload,
+            OutputPiece: self.reads.on_piece,
         }
         credential_of = partial(run_credential, settings.secret or b"", settings.cluster)
         self.updates = Updates(machine, cluster=identity.cluster, url=settings.http_url, credential_of=credential_of)
+        self.updates.hooks.append(self._checks.send)
         self._heartbeats = HeartbeatRelay(driver, self._timers.renew_ms / 1000, identity.session, lambda: self._leases)
         self._proposals = FairProposals(proposals.submit)
         self._barrier = SharedBarrier(lambda: driver.read_barrier(clock.monotonic() + self._timers.lease_ms / 1000))
@@ -140,6 +147,8 @@ class WorkerServer:
                 self._term, self._leases = term, leases
         if self._leases is not None:
             self._leases.check()
+        if self._checks.refresh():
+            self.updates.request(self.served.values())
         changed = state.changed_workers
         if changed is None or self._generation != self._machine.generation:
             state.changed_workers, self._generation = {}, self._machine.generation
@@ -161,7 +170,7 @@ class WorkerServer:
 
     def close(self) -> None:
         self._stop_leading()
-        for part in (self._heartbeats, self._barrier, self.updates):
+        for part in (self._heartbeats, self._barrier, self.updates, self.uploads):
             part.close()
         self._tasks.cancel()
 
@@ -246,6 +255,7 @@ class WorkerServer:
         finally:
             worker.is_closed = True
             self._heartbeats.forget(worker)
+            self.uploads.forget(worker)
             if self.served.get(worker.id) is worker:
                 del self.served[worker.id]
 
@@ -281,10 +291,6 @@ class WorkerServer:
             verdict = None  # it may be about this voter's own session; the end of the worker's has its own message
         worker.answers.append(Answer(number, verdict))
         self.updates.request([worker])
-
-    def _refuse_upload(self, worker: ServedWorker, upload: UploadOutput) -> None:
-        refused = Refused(self._machine.state.index, Refusal.UNSUPPORTED, "this voter keeps no output of workers")
-        worker.send(Answer(upload.number, refused))
 
     async def _sweep(self) -> None:
         """Close silent connections, follow the addresses of the voters, and send workers away without a leader."""

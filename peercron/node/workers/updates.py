@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.queries.counted_shards import is_one_of_many
 from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.reconciler.spec_builder import build_spec
 from peercron.node.cooperative_iteration import TIME_SLICE_S
@@ -100,9 +101,9 @@ class Updates:
             worker.assigned = assigned
             worker.has_specs &= {(each.run_id, each.token) for each, _ in assigned.attempts}
             worker.send(assigned)
-        _send_answers(worker)
         for hook in self.hooks:
             hook(state, worker)
+        _send_answers(worker)
         if worker not in self._in_flight and worker not in self._needs_room:
             self._send_specs(state, worker, assigned, has_turn=has_turn)
 
@@ -132,7 +133,8 @@ class Updates:
         credential = self._credential_of(run_id, rows.attempt.token)
         spec = build_spec(state, rows, node=name, url=self._url, credential=credential, held=False)
         env = {**spec.env, "PEERCRON_ADDR": ",".join(self.voters or (self._url,))}
-        return Spec(replace(spec, env=env), rows.definition.mailto, rows.definition.mailfrom)
+        upload = not is_one_of_many(state.runs[run_id])
+        return Spec(replace(spec, env=env), rows.definition.mailto, rows.definition.mailfrom, upload)
 
     def _fits(self, size: int) -> bool:
         return not self._bytes_in_flight or self._bytes_in_flight + size <= SPEC_BYTES_IN_FLIGHT_MAX

@@ -275,14 +275,14 @@ async def test_an_output_that_is_removed_while_it_is_sent_is_not_complete(
     run = await site.run_job()
     output(site, run["attempts"][0]["token"], b"one\ntwo\n")
     monkeypatch.setattr(run_logs, "CHUNK_BYTES", 4)
-    read_chunk = run_logs._read_chunk
+    read_chunk = run_logs.read_chunk
 
-    def read_and_remove(path: Path, offset: int) -> bytes:
-        chunk = read_chunk(path, offset)
+    def read_and_remove(path: Path, offset: int, size: int) -> bytes:
+        chunk = read_chunk(path, offset, size)
         path.unlink(missing_ok=True)
         return chunk
 
-    monkeypatch.setattr(run_logs, "_read_chunk", read_and_remove)
+    monkeypatch.setattr(run_logs, "read_chunk", read_and_remove)
     with pytest.raises(aiohttp.ClientPayloadError):
         await site.get(url_of(run["id"], "/log"))
 

@@ -1,0 +1,191 @@
+"""Uploads and mails the outputs of a worker's ended attempts, and repeats what has failed."""
+
+from __future__ import annotations
+
+import asyncio
+import gzip
+import logging
+import random
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from peercron.alerts.cron_subject import cron_subject
+from peercron.config.worker_settings import WorkerSettings
+from peercron.core.command_result import Refused
+from peercron.core.model.runs import AttemptState
+from peercron.errors import ProposalError
+from peercron.execution.interfaces import AttemptResult, Executor
+from peercron.reconciler.interfaces import Key
+from peercron.wire.worker_messages import Spec, UploadOutput
+from peercron.worker.session import WorkerSession
+from peercron.worker.unsent_outputs import Unsent, UnsentOutputs
+
+log = logging.getLogger(__name__)
+
+#: A heartbeat may have to wait behind one piece, so pieces are small.
+PIECE_BYTES: Final = 64 << 10
+#: Time limit for the answer to one piece. The last one is answered when a member has stored the output.
+ANSWER_S: Final = 75.0
+#: The first and the longest pause before the next try. In between, the pause is the time since the first try.
+UPLOAD_PAUSES_S: Final = (0.5, 60.0)
+MAIL_PAUSES_S: Final = (10.0, 3_600.0)
+
+
+class _Repeater:
+    """Tries one kind of delivery, for one output at a time.
+
+    `due` returns the outputs to deliver. `deliver` also gets the time since the first try, and returns whether it is
+    finished with the output.
+    """
+
+    def __init__(
+        self,
+        due: Callable[[], list[Unsent]],
+        deliver: Callable[[Unsent, float], Awaitable[bool]],
+        pauses_s: tuple[float, float],
+        rng: random.Random,
+    ) -> None:
+        self._due, self._deliver, self._pauses_s, self._rng = due, deliver, pauses_s, rng
+        #: Attempt -> the times of the first and of the next try, if one has failed.
+        self.failed: dict[Key, tuple[float, float]] = {}
+        self.changed = asyncio.Event()
+
+    async def run(self) -> None:
+        loop = asyncio.get_running_loop()
+        while True:
+            self.changed.clear()
+            due = self._due()
+            self.failed = {each.key: self.failed[each.key] for each in due if each.key in self.failed}
+            for unsent in due:
+                first_s, next_s = self.failed.get(unsent.key, (loop.time(), 0.0))
+                if next_s <= loop.time():
+                    await self._try(unsent, first_s)
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(min((next_s for _, next_s in self.failed.values()), default=None)):
+                    await self.changed.wait()
+
+    async def _try(self, unsent: Unsent, first_s: float) -> None:
+        loop, (least_s, most_s) = asyncio.get_running_loop(), self._pauses_s
+        try:
+            if await self._deliver(unsent, loop.time() - first_s):
+                self.failed.pop(unsent.key, None)
+                return
+        except Exception:  # the other outputs must still be delivered
+            log.exception("output_not_delivered", extra={"run": unsent.run_id})
+        pause_s = min(max(least_s, loop.time() - first_s), most_s) * self._rng.uniform(0.75, 1)
+        self.failed[unsent.key] = first_s, loop.time() + pause_s
+
+
+class OutputDeliveries:
+    """The uploads and mails of one worker. Call `load`, and then run each of `loops` as a task.
+
+    `has_ended` tells whether the cluster has ended an attempt. The voter takes no upload before that.
+    """
+
+    def __init__(
+        self,
+        settings: WorkerSettings,
+        data_dir: Path,
+        executor: Executor,
+        session: WorkerSession,
+        has_ended: Callable[[Key], bool],
+        rng: random.Random,
+    ) -> None:
+        self._settings, self._executor, self._session, self._has_ended = settings, executor, session, has_ended
+        self._unsent = UnsentOutputs(data_dir)
+        self._uploads = _Repeater(self._due_uploads, self._upload, UPLOAD_PAUSES_S, rng)
+        self._mails = _Repeater(self._due_mails, self._mail, MAIL_PAUSES_S, rng)
+        self.loops = (self._uploads.run, self._mails.run)
+
+    def load(self) -> None:
+        """Take over the duties of earlier starts."""
+        self._unsent.load()
+
+    def launching(self, message: Spec) -> None:
+        spec = message.spec
+        subject = cron_subject(spec.task, self._settings.name) if message.mailto else ""
+        self._unsent.save(
+            Unsent(spec.run_id, spec.token, True, message.upload, message.mailto, message.mailfrom, subject)
+        )
+
+    def finished(self, result: AttemptResult) -> None:
+        unsent = self._unsent.all.get((result.run_id, result.token))
+        if unsent is None:
+            return
+        if self._executor.log_path(*unsent.key) is None:
+            self._unsent.drop(unsent.key)
+        elif result.outcome is AttemptState.SUCCEEDED and not unsent.upload_success:
+            unsent.upload = False
+            self._unsent.save(unsent)
+        self._mails.changed.set()
+        self._uploads.changed.set()
+
+    def assignments_changed(self) -> None:
+        if self._unsent.all:
+            self._uploads.changed.set()
+
+    def is_settled(self) -> bool:
+        """Return whether each mail has had a try, and each upload is done or has no voter."""
+        is_mailed = all(each.key in self._mails.failed for each in self._due_mails())
+        return is_mailed and not (self._session.may_be_open and self._due_uploads())
+
+    def _due_uploads(self) -> list[Unsent]:
+        return [each for each in self._ended() if each.upload and self._has_ended(each.key)]
+
+    def _due_mails(self) -> list[Unsent]:
+        return [each for each in self._ended() if each.mailto]
+
+    def _ended(self) -> list[Unsent]:
+        return [each for key, each in self._unsent.all.items() if key not in self._executor.running]
+
+    async def _read(self, unsent: Unsent) -> bytes | None:
+        """Return the output. If there is none, drop its duties and return None."""
+        if (path := self._executor.log_path(*unsent.key)) is not None:
+            with suppress(FileNotFoundError):
+                return await asyncio.to_thread(path.read_bytes)
+        self._unsent.drop(unsent.key)
+        return None
+
+    async def _upload(self, unsent: Unsent, _tried_s: float) -> bool:
+        if self._session.problem:
+            return False
+        if (output := await self._read(unsent)) is None:
+            return True
+        data = await asyncio.to_thread(gzip.compress, output, 6, mtime=0)
+        for offset in range(0, len(data), PIECE_BYTES):
+            end = offset + PIECE_BYTES
+            piece = partial(_piece, unsent.key, offset, data[offset:end], is_last=end >= len(data))
+            try:
+                verdict = await self._session.reports.ask(piece, ANSWER_S)
+            except ProposalError:
+                return False
+            if isinstance(verdict, Refused):
+                log.info("output_not_copied", extra={"run": unsent.run_id, "reason": verdict.detail})
+                break
+        unsent.upload = False
+        self._unsent.save(unsent)
+        return True
+
+    async def _mail(self, unsent: Unsent, tried_s: float) -> bool:
+        if (output := await self._read(unsent)) is None:
+            return True
+        # Most workers never send mail, and these modules would add to the memory of each.
+        from peercron.alerts import output_mail
+        from peercron.alerts.mail import mail_settings
+
+        letter = output_mail.letter_of(self._settings.name, unsent.key, unsent.subject, output)
+        settings = mail_settings(self._settings, unsent.mailfrom)
+        tried = await output_mail.try_mail(settings, unsent.mailto, letter, frozenset(unsent.deferred), tried_s)
+        if tried.reason:
+            extra = {"run": unsent.run_id, "reason": tried.reason, "given_up": tried.is_done}
+            log.warning("output_not_mailed", extra=extra)
+        unsent.mailto, unsent.deferred = "" if tried.is_done else unsent.mailto, sorted(tried.deferred)
+        self._unsent.save(unsent)
+        return tried.is_done
+
+
+def _piece(key: Key, offset: int, data: bytes, number: int, *, is_last: bool) -> UploadOutput:
+    return UploadOutput(number, *key, offset, data, is_last)

@@ -1,0 +1,176 @@
+"""A worker answers reads, uploads and mails each ended output until that has worked, and reports its health."""
+
+import asyncio
+import gzip
+import os
+import random
+import subprocess
+import sys
+from dataclasses import replace
+
+import pytest
+
+from peercron.alerts import output_mail
+from peercron.alerts.smtp import Receipt
+from peercron.core.command_result import Done
+from peercron.core.commands.health_results import ReportHealth
+from peercron.core.commands.members import ExpireSession
+from peercron.core.model.health_checks import Check, FileProbe
+from peercron.core.model.runs import AttemptState
+from peercron.probes.single_probe import Result
+from peercron.wire import worker_messages as wire
+from peercron.worker.output_files import REMOVE_EVERY_S
+from tests.manual_time_loop import call_at_once
+from tests.worker.stage import Stage, in_manual_time, until
+
+OUTPUT = random.Random(1).randbytes(150_000)
+
+
+@pytest.fixture(autouse=True)
+def _no_threads(monkeypatch):
+    monkeypatch.setattr(asyncio, "to_thread", call_at_once)
+    monkeypatch.setattr(output_mail, "in_daemon_thread", call_at_once)
+
+
+class Keeping(Stage):
+    """Its voters store uploads while `is_storing`, and send the worker one health check."""
+
+    def __init__(self, folder, keys=None, **changes):
+        self.keys, self.is_storing, self.stored, self._data = keys or {}, True, {}, b""
+        self.well, self.known = True, None
+        super().__init__(folder, **changes)
+
+    def prober(self):
+        return self
+
+    async def look(self, *_):
+        return Result(self.well, "")
+
+    def spec(self, key):
+        return replace(super().spec(key), **self.keys)
+
+    def checks(self):
+        return wire.Checks(self.index, (wire.WorkerCheck("uid", Check("disk", FileProbe("/x")), self.known),))
+
+    def hear(self, link, message):
+        if isinstance(message, wire.UploadOutput):
+            assert (message.run_id, message.token) not in self.attempts
+            assert not self.ended_sessions
+            self._data = self._data[: message.offset] + message.data
+            if message.is_last and self.is_storing:
+                self.stored[message.run_id] = gzip.decompress(self._data)
+            link.tell(wire.Answer(message.number, Done(self.index) if self.is_storing else None))
+        elif isinstance(message, wire.Report) and isinstance(message.command, ReportHealth):
+            self.known = message.command.reports[0].well
+            link.tell(self.checks())
+        super().hear(link, message)
+
+    async def write(self, run_id="run"):
+        key = await self.assign(run_id)
+        path = self.processes.outputs[key] = self.folder / f"{run_id}.log"
+        path.write_bytes(OUTPUT)
+        return key
+
+    def health(self):
+        return [(each.session, each.reports[0].well) for each in self.reports if isinstance(each, ReportHealth)]
+
+
+@in_manual_time
+async def test_a_read_gets_its_piece_or_learns_that_there_is_no_output(tmp_path):
+    stage = await Keeping(tmp_path).started()
+    key = await stage.write()
+    stage.link.tell(wire.ReadOutput(1, *key, 10, 5), wire.ReadOutput(2, "other", 1))
+    await asyncio.sleep(0.1)
+    pieces = [each for each in stage.link.sent if isinstance(each, wire.OutputPiece)]
+    assert pieces == [wire.OutputPiece(1, OUTPUT[10:15], len(OUTPUT)), wire.OutputPiece(2, b"", None)]
+    await stage.worker.stop()
+
+
+@in_manual_time
+async def test_an_upload_is_repeated_until_it_is_stored_also_after_a_restart(tmp_path):
+    first = await Keeping(tmp_path).started()
+    first.is_storing = False
+    first.processes.finish(await first.write())
+    await asyncio.sleep(30)
+    assert 3 < sum(isinstance(each, wire.UploadOutput) for each in first.link.sent) < 15
+    await first.worker.stop()
+    second = Keeping(tmp_path)
+    second.processes.outputs = first.processes.outputs
+    await second.started()
+    await until(lambda: second.stored == {"run": OUTPUT}, 5)
+    await second.worker.stop()
+    assert not os.listdir(tmp_path / "unsent-outputs")
+
+
+@in_manual_time
+async def test_an_ephemeral_worker_uploads_before_it_leaves(tmp_path):
+    stage = await Keeping(tmp_path, ephemeral=True).started()
+    await stage.write()
+    stage.is_storing = False
+    asyncio.get_running_loop().call_later(2, setattr, stage, "is_storing", True)
+    await stage.worker.stop()
+    assert stage.stored == {"run": OUTPUT}
+    assert isinstance(stage.reports[-1], ExpireSession)
+
+
+@in_manual_time
+async def test_of_many_shards_only_a_failure_is_uploaded(tmp_path):
+    stage = await Keeping(tmp_path, {"upload": False}).started()
+    stage.processes.finish(await stage.write("good"))
+    stage.processes.finish(await stage.write("bad"), AttemptState.FAILED)
+    await stage.worker.stop()
+    assert list(stage.stored) == ["bad"]
+
+
+@in_manual_time
+async def test_a_deferred_address_gets_its_mail_later_and_the_others_only_once(tmp_path, monkeypatch):
+    tries = []
+
+    def send(settings, addresses, letter, only):
+        tries.append((settings.sender, letter.id, only))
+        if len(tries) == 1:
+            raise ConnectionRefusedError("down")
+        return Receipt("451", deferred={"b@x": "busy"}) if len(tries) == 2 else Receipt("250")
+
+    monkeypatch.setattr(output_mail, "send_mail", send)
+    stage = await Keeping(tmp_path, {"mailto": "a@x,b@x", "mailfrom": "cron@x"}).started()
+    stage.processes.finish(await stage.assign("silent"))
+    stage.processes.finish(key := await stage.write())
+    await asyncio.sleep(100)
+    assert tries == [("cron@x", f"web-run-{key[1]}", only) for only in (None, None, {"b@x"})]
+    await stage.worker.stop()
+
+
+@pytest.mark.slow
+def test_a_worker_imports_no_mail_code_until_it_needs_it():
+    code = "import sys, peercron.daemon.run_worker; sys.exit('smtplib' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+@in_manual_time
+async def test_outputs_beyond_the_limit_are_removed(tmp_path):
+    stage = await Keeping(tmp_path, output_bytes_max=250).started()
+    (tmp_path / "output").mkdir()
+    for token in range(4):
+        (tmp_path / "output" / f"{token}-job.log").write_bytes(b"x" * 100)
+    await asyncio.sleep(REMOVE_EVERY_S + 1)
+    assert sorted(os.listdir(tmp_path / "output")) == ["2-job.log", "3-job.log"]
+    await stage.worker.stop()
+
+
+@in_manual_time
+async def test_health_is_reported_when_it_changes_and_again_in_the_next_session(tmp_path):
+    stage = await Keeping(tmp_path).started()
+    stage.link.tell(stage.checks())
+    await asyncio.sleep(30)
+    stage.well = False
+    await asyncio.sleep(30)
+    first = stage.hellos[-1].session
+    assert stage.health() == [(first, True), (first, False)]
+    stage.expire()
+    await until(lambda: stage.hellos[-1].session > first)
+    stage.known = None
+    stage.link.tell(stage.checks())
+    await asyncio.sleep(1)
+    assert stage.health()[2:] == [(stage.hellos[-1].session, False)]
+    await stage.worker.stop()
