@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import select
 import socket
 import ssl
 from collections.abc import Callable
@@ -158,6 +159,8 @@ class Acceptor:
         with suppress(OSError):  # also TimeoutError
             if tls is not None:
                 await self._wait_for_turn(opening)
+                if _has_hung_up(opening.accepted):  # under overload, such handshakes would keep all others waiting
+                    return
             if not self._plain_response:
                 await self._handshake(opening, tls)
                 return
@@ -217,6 +220,13 @@ async def _wait_until_readable(waited_for: socket.socket) -> None:
         await arrived.wait()
     finally:
         loop.remove_reader(waited_for)
+
+
+def _has_hung_up(accepted: socket.socket) -> bool:
+    """Return whether the client has closed its side, even if its data is unread. Only Linux can tell."""
+    poll = select.poll()
+    poll.register(accepted, getattr(select, "POLLRDHUP", 0))
+    return bool(poll.poll(0))
 
 
 def _log_failure(address: str, error: ssl.SSLError) -> None:

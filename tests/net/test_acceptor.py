@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import select
 import socket
 import ssl
 from collections import Counter
@@ -114,6 +115,23 @@ async def test_a_burst_waits_in_the_backlog_and_no_handshake_is_cancelled(monkey
     for _, writer in opened:
         writer.close()
     await accepting.close()
+
+
+@pytest.mark.skipif(not hasattr(select, "POLLRDHUP"), reason="only Linux can tell")
+async def test_a_client_that_has_given_up_costs_no_handshake() -> None:
+    (server, client), port, begun = contexts(), free_port(), []
+    server.sni_callback = lambda *_: begun.append(None)
+    accepting = Acceptor(Greeter, tls=lambda: server)
+    await accepting.listen(HOST, port)
+    for _ in range(4):
+        with socket.create_connection((HOST, port)) as gone:
+            gone.sendall(first_message(client))
+    async with asyncio.timeout(20):
+        reader, writer = await asyncio.open_connection(HOST, port, ssl=client)
+        assert await reader.read() == b"hello"
+    writer.close()
+    await accepting.close()
+    assert len(begun) == 1
 
 
 async def test_only_a_few_handshakes_begin_in_one_turn() -> None:
