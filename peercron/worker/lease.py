@@ -12,12 +12,28 @@ KILL_SHARE: Final = 13 / 15
 #: The longest random wait before a worker leaves a silent voter, and its first timeout for the next connection.
 FAILOVER_SHARE: Final = 3 / 15
 QUICK_CONNECT_SHARE: Final = 2 / 15
+#: A voter that sends other messages is busy, and gets one more heartbeat's time. Then the random wait is this short.
+LATE_FAILOVER_SHARE: Final = 1.5 / 15
+#: Heartbeats leave at whole multiples of this time by the wall clock. So a voter wakes up once for many of them.
+GRID_SHARE: Final = 0.5 / 15
 #: The oldest unconfirmed heartbeat is forgotten beyond this number. It could no longer extend the lease anyway.
 UNCONFIRMED_MAX: Final = 16
 
 assert KILL_SHARE * 1.02 < 1, "the clocks of two machines may run at rates that differ by 2 %"
 assert 2 * HEARTBEAT_SHARE + FAILOVER_SHARE + QUICK_CONNECT_SHARE < STOP_SHARE, "the loss of a voter ends no run"
+assert 3 * HEARTBEAT_SHARE + LATE_FAILOVER_SHARE + QUICK_CONNECT_SHARE < STOP_SHARE
 assert UNCONFIRMED_MAX * HEARTBEAT_SHARE > 1
+
+
+def until_next_heartbeat_s(lease_s: float, wall_ms: int) -> float:
+    """Return the time until the last instant of the grid that is no later than a heartbeat is due.
+
+    >>> until_next_heartbeat_s(15, 7_300), until_next_heartbeat_s(15, 9_001), until_next_heartbeat_s(15, 10_999)
+    (1.7, 1.999, 2.0)
+    """
+    every_ms, grid_ms = round(lease_s * HEARTBEAT_SHARE * 1000), round(lease_s * GRID_SHARE * 1000)
+    past_ms = (wall_ms + every_ms + 1) % grid_ms - 1  # a timer may fire just before its instant
+    return (every_ms - max(past_ms, 0)) / 1000
 
 
 class Lease:
@@ -31,9 +47,9 @@ class Lease:
         self._sent_s: dict[int, float] = {}
 
     @property
-    def is_waiting(self) -> bool:
-        """Whether the newest heartbeat is unconfirmed."""
-        return self._confirmed < self._sent
+    def unconfirmed(self) -> int:
+        """The number of heartbeats after the newest confirmed one."""
+        return self._sent - self._confirmed
 
     def heartbeat(self, now_s: float) -> int:
         """Return the number of a heartbeat that is sent now."""

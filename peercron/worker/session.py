@@ -13,7 +13,15 @@ from peercron.errors import DataDirError
 from peercron.wire import worker_messages as wire
 from peercron.worker.connections import Connection, Connector
 from peercron.worker.identity import IdentityFile
-from peercron.worker.lease import FAILOVER_SHARE, HEARTBEAT_SHARE, KILL_SHARE, STOP_SHARE, Lease
+from peercron.worker.lease import (
+    FAILOVER_SHARE,
+    HEARTBEAT_SHARE,
+    KILL_SHARE,
+    LATE_FAILOVER_SHARE,
+    STOP_SHARE,
+    Lease,
+    until_next_heartbeat_s,
+)
 from peercron.worker.reports import Reports
 from peercron.worker.voter_addresses import VoterAddresses
 from peercron.worker.voter_search import Found, VoterSearch
@@ -67,6 +75,8 @@ class WorkerSession:
         self._connection: Connection | None = None
         self._reader: asyncio.Task[None] | None = None
         self._heartbeats: asyncio.TimerHandle | None = None
+        #: Whether the voter has sent anything since the last heartbeat, and whether that has excused its delay.
+        self._has_heard = self._was_patient = False
         #: Set while the worker needs another connection.
         self._troubled = asyncio.Event()
         #: The message with which the voter has closed the connection, until `run` has handled it.
@@ -124,9 +134,8 @@ class WorkerSession:
             return
         await self._troubled.wait()
         if not isinstance(self._farewell, wire.Expired):
-            await asyncio.sleep(
-                self._rng.uniform(0, self._lease_s * (REOPEN_SHARE if self.is_last else FAILOVER_SHARE))
-            )
+            share = LATE_FAILOVER_SHARE if self._was_patient else FAILOVER_SHARE
+            await asyncio.sleep(self._rng.uniform(0, self._lease_s * (REOPEN_SHARE if self.is_last else share)))
 
     def _take(self, found: Found) -> None:
         """Replace the connection with one that a voter has welcomed, unless the session is over."""
@@ -165,17 +174,28 @@ class WorkerSession:
             log.warning("voters_not_saved", extra={"reason": str(error)})
 
     def _beat(self, *, is_first: bool = False) -> None:
-        """Send a heartbeat. If the last one is unconfirmed, look for another voter, but keep this one meanwhile."""
-        every_s = self._lease_s * HEARTBEAT_SHARE
-        if self._lease.is_waiting and not is_first and not self._troubled.is_set():
-            self._fail(f"it has confirmed no heartbeat for {every_s:g} s")
+        """Send a heartbeat. If the last one is unconfirmed, look for another voter, but keep this one meanwhile.
+
+        A voter that still sends messages gets more time. If all its workers left, their handshakes would overload the
+        other voters too.
+        """
+        unconfirmed = 0 if is_first else self._lease.unconfirmed
+        if not unconfirmed:
+            self._was_patient = False
+        elif unconfirmed == 1 and self._has_heard:
+            self._was_patient = True
+        elif not self._troubled.is_set():
+            self._fail(f"it has confirmed no heartbeat for {self._lease_s * HEARTBEAT_SHARE:g} s")
+        self._has_heard = False
         self.send(wire.Heartbeat(self._lease.heartbeat(self._clock.monotonic())))
-        self._heartbeats = asyncio.get_running_loop().call_later(every_s, self._beat)
+        next_s = until_next_heartbeat_s(self._lease_s, self._clock.wall_ms())
+        self._heartbeats = asyncio.get_running_loop().call_later(next_s, self._beat)
 
     async def _read(self, connection: Connection) -> None:
         reason = "the connection is closed"
         try:
             while (data := await connection.receive()) is not None:
+                self._has_heard = True
                 if (message := wire.unpack_from_voter(data)) is not None:
                     self._handle(message)
                 if self._farewell is not None:

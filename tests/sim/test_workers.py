@@ -65,7 +65,7 @@ def heartbeat_overtakes_a_confirmation() -> WorkerScene:
     leader, network, lease = scene.leader, scene.cluster.network, scene.host.process.worker.session._lease
     # A heartbeat is held up, so that the next one arrives while the answer to its batch is held up.
     network.block(scene.host.name, scene.voter.name)
-    scene.until(lambda: lease.is_waiting, 5)
+    scene.until(lambda: lease.unconfirmed, 5)
     scene.run(2.4)
     network.heal()
     scene.run(0.7)

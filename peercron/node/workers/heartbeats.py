@@ -21,6 +21,7 @@ from peercron.wire.worker_messages import Confirmed
 BATCH, BATCH_CONFIRMED = "heartbeats", "heartbeats_confirmed"
 MAIL: Final = frozenset({BATCH, BATCH_CONFIRMED})
 #: The first heartbeat of a connection waits only this long for others, because its worker may have no lease.
+#: While the leader owes an answer, it waits as long as any other: more batches would only make a slow leader slower.
 FIRST_WAITS_S: Final = 0.02
 #: Maximum number of unanswered batches that a voter remembers. The oldest is forgotten first.
 BATCHES_REMEMBERED: Final = 64
@@ -45,6 +46,8 @@ class HeartbeatRelay:
         self._driver, self._every_s, self._process, self._leases = driver, every_s, process, leases
         #: Worker -> number of its newest heartbeat, if that is not confirmed yet.
         self._unconfirmed: dict[ServedWorker, int] = {}
+        #: Worker -> number of the heartbeat that was confirmed last.
+        self._confirmed: dict[ServedWorker, int] = {}
         #: The batches without an answer, each with the numbers that it stands for.
         self._batches: dict[BatchId, list[tuple[ServedWorker, int]]] = {}
         self._count = 0
@@ -55,11 +58,13 @@ class HeartbeatRelay:
     def add(self, worker: ServedWorker, number: int, *, is_first: bool) -> None:
         """Put a heartbeat into the next batch."""
         self._unconfirmed[worker] = number
-        if self._timer is None or (is_first and not self._is_hurried):
-            self._schedule(hurried=is_first)
+        hurries = is_first and (self._process, self._count) not in self._batches
+        if self._timer is None or (hurries and not self._is_hurried):
+            self._schedule(hurried=hurries)
 
     def forget(self, worker: ServedWorker) -> None:
         self._unconfirmed.pop(worker, None)
+        self._confirmed.pop(worker, None)
 
     def on_mail(self, peer: str, kind: str, body: Any) -> None:
         """Handle a message of the kinds in MAIL."""
@@ -104,7 +109,9 @@ class HeartbeatRelay:
         # Confirm the number that was in the batch. A later heartbeat was sent after the leader began its count.
         async for at, (worker, number) in iterate_cooperatively(enumerate(batch)):
             if at not in left_out and worker in self._unconfirmed:
-                worker.send(Confirmed(number))
+                if number != self._confirmed.get(worker):  # several batches to a slow leader have the same heartbeat
+                    self._confirmed[worker] = number
+                    worker.send(Confirmed(number))
                 if self._unconfirmed[worker] == number:
                     del self._unconfirmed[worker]
 

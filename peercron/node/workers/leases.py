@@ -47,7 +47,8 @@ class WorkerLeases:
         self._sessions = SessionLeases(timers.worker_lease_ms / 1000)
         self._attempts = AttemptExpiry(0, submit)  # each attempt brings the lease of its worker
         self._every_s = timers.worker_lease_ms / CHECKS_PER_LEASE / 1000
-        self._checked_s = float("-inf")
+        #: The time of the last check, and the state index then.
+        self._checked_s, self._checked_index = float("-inf"), -1
         #: Ids of the workers that had disconnected attempts at the last check.
         self._disconnected: set[str] = set()
         #: Number of tasks that propose expiries.
@@ -83,8 +84,11 @@ class WorkerLeases:
             return
         self._checked_s = now_s
         workers, open_before = self._machine.state.workers, self._sessions.own_lease_s
-        open_now = {(id_, row.session): row.lease_ms / 1000 for id_, row in workers.items() if row.open}
-        self._sessions.own_lease_s = open_now
+        has_changed, self._checked_index = self._checked_index != self._machine.state.index, self._machine.state.index
+        if has_changed:
+            leases_s = {(id_, row.session): row.lease_ms / 1000 for id_, row in workers.items() if row.open}
+            self._sessions.own_lease_s = leases_s
+        open_now = self._sessions.own_lease_s
         silent = self._sessions.expired(list(open_now), now_s, self._every_s)
         if silent and not self._expiring:
             names = ", ".join(workers[id_].info.name for id_, _ in silent[:LOGGED_MAX])
@@ -92,10 +96,11 @@ class WorkerLeases:
             self._expiring, waiting = min(len(silent), EXPIRING_MAX), iter(silent)
             for _ in range(self._expiring):
                 self._tasks.start(self._expire(waiting))
-        # Only a worker without an open session, or with a new one, can have got disconnected attempts.
-        steady = {id_ for id_, _ in open_now.keys() & open_before.keys()} - self._disconnected
-        holders = [id_ for id_ in self._machine.state.live_attempts if id_ not in steady and id_ in workers]
-        self._attempts.watch(self._disconnected_attempts(holders), now_s)
+        if has_changed:
+            # Only a worker without an open session, or with a new one, can have got disconnected attempts.
+            steady = {id_ for id_, _ in open_now.keys() & open_before.keys()} - self._disconnected
+            holders = [id_ for id_ in self._machine.state.live_attempts if id_ not in steady and id_ in workers]
+            self._attempts.watch(self._disconnected_attempts(holders), now_s)
         self._attempts.expire(now_s)
 
     def close(self) -> None:

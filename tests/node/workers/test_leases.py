@@ -9,7 +9,7 @@ from peercron.core.commands.workers import RemoveWorker
 from peercron.node.workers import leases
 from peercron.node.workers.heartbeats import BATCH_CONFIRMED, HeartbeatRelay
 from peercron.node.workers.leases import WorkerLeases
-from peercron.wire.worker_messages import REMOVED, Expired, Welcome
+from peercron.wire.worker_messages import REMOVED, Confirmed, Expired, Welcome
 from tests.node.workers.scripted_workers import LEASE_S, hello_of, job_of
 
 # The end of a simulation leaves coroutines that are never awaited.
@@ -99,6 +99,23 @@ def test_an_answer_to_an_earlier_process_of_the_voter_confirms_nothing(voters) -
     host.process.loop.call_soon(relay.on_mail, "leader", BATCH_CONFIRMED, ((process - 1, count), ()))
     voters.run(0.1)
     assert not line.confirmed
+
+
+def test_a_slow_leader_gets_no_flood_of_batches_and_a_heartbeat_is_confirmed_once(voters) -> None:
+    host = voters.followers[0]
+    lines, delayed, relay = [voters.join(f"w{n}", host) for n in range(10)], [], host.node.workers._heartbeats
+    relay.on_mail = lambda *mail: delayed.append(mail)
+    for line in lines:
+        line.beat()
+        voters.run(0.025)
+    assert len(delayed) == 1
+    voters.until(lambda: len(delayed) == 2)
+    lines[0].beat()
+    voters.run(0.01)
+    for mail in delayed:
+        host.process.loop.call_soon(HeartbeatRelay.on_mail, relay, *mail)
+    voters.run(0.01)
+    assert lines[0].all(Confirmed) == [Confirmed(1)]
 
 
 def test_a_doomed_session_is_not_confirmed_although_it_is_still_open(single) -> None:
