@@ -1,6 +1,6 @@
 """A peercron node that records the long turns of its event loop.
 
-    python benchmarks/faults/node_with_turn_timing.py FILE …
+    python benchmarks/support/node_with_turn_timing.py FILE …
 
 A turn runs all callbacks that are ready, so many short callbacks can make a long turn. Each turn longer than LONG_MS
 becomes a JSON line. `cpu_ms` is the processor time of the thread. The rest of `wall_ms` was spent waiting for a core.

@@ -1,0 +1,23 @@
+"""Reads the processor time and the memory of other processes from /proc."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+
+def cpu_s(pid: int) -> float:
+    """Return the processor time of all threads of a process."""
+    return time.clock_gettime(~pid << 3 | 2)  # the id that clock_getcpuclockid returns on Linux
+
+
+def memory_mib(pid: int, kind: str) -> float:
+    """Return "Rss", or "Pss", which divides each shared page among the processes that have it."""
+    lines = Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii").splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith(f"{kind}:")) / 1024
+
+
+def with_descendants(pid: int) -> list[int]:
+    files = Path(f"/proc/{pid}/task").glob("*/children")
+    children = [int(child) for file in files for child in file.read_text(encoding="ascii").split()]
+    return [pid, *(each for child in children for each in with_descendants(child))]
