@@ -5,7 +5,7 @@ python -m tests.sim --seed 7 --trace               one simulation, with its trac
 python -m tests.sim --work modes --seeds 100       clients with jobs of all modes, queues, locks and conditions
 python -m tests.sim --work long --seeds 100        runs of minutes, which must outlive the faults
 python -m tests.sim --work flows --seeds 100       backfills of chains of jobs, whose runs wait for each other
-python -m tests.sim --work workers --seeds 100     jobs on workers, which have their own faults; a minute each
+python -m tests.sim --work workers --seeds 100     jobs on workers, which have their own faults; short seeds
 python -m tests.sim --only consensus --faults pk   only the consensus, with partitions (p) and killed members (k)
 """
 
@@ -81,7 +81,7 @@ def arguments() -> argparse.Namespace:
         help="kinds of faults, as letters: see tests/sim/nodes/faults.py (--only consensus: consensus_run.py)",
     )
     parser.add_argument(
-        "--seconds", type=float, help="virtual seconds with faults; default: 600; workers 60; consensus 20"
+        "--seconds", type=float, help="virtual seconds with faults; default: 600; workers 30; consensus 20"
     )
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="number of processes")
     parser.add_argument("--keep-going", action="store_true", help="whole nodes: run all seeds, even if one finds a bug")

@@ -77,6 +77,8 @@ class SimConnector:
             )
         except OSError as error:
             raise ConnectFailed(str(error)) from None
+        if connection is None:
+            raise ConnectFailed("the connection was reset before it was open")
         connection.send(self._token.encode())
         return connection
 

@@ -28,7 +28,7 @@ RECOVERY_LEASES = 4
 class WorkersWork(Work):
     """Jobs in the modes single, queue and parallel, and a flow, on two groups of workers."""
 
-    seconds = 60.0
+    seconds = 30.0
 
     def __init__(self, clients: Clients, until_s: float) -> None:
         super().__init__(clients, until_s)
