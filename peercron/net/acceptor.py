@@ -29,7 +29,8 @@ OPENING_MAX: Final = 128
 #: A handshake has stalled when it has waited this long for its client. Then another client may take its place.
 STALLED_S: Final = 0.25
 #: In one turn of the event loop, at most this many connections are accepted, and this many handshakes begin.
-PER_TURN_MAX: Final = 2
+#: A handshake takes 1 to 8 ms. With fewer, a busy node with long turns admits the workers of a lost one too late.
+PER_TURN_MAX: Final = 12
 #: Maximum duration of a handshake.
 OPENING_S: Final = 5.0
 #: Pause after the system refused to accept a connection, for example because this process has too many open files.
