@@ -97,6 +97,9 @@ class NoProcesses:
     def forget(self, run_id: str, token: int) -> None:
         """Nothing is kept of an attempt that has ended."""
 
+    def log_path(self, run_id: str, token: int) -> None:
+        """An attempt has no output."""
+
     async def end_unextended(self, reason: str) -> None:
         self._lose_all()
 

@@ -25,6 +25,7 @@ from urllib.parse import quote
 from benchmarks.scale.simulated_workers import SHORT_JOB
 from benchmarks.scale.worker_fleet import GROUP, REAL_WORKERS, Fleet
 from benchmarks.support.cluster import BenchmarkFailed, stop_nodes, temporary_folder, wait_until, wait_until_ready
+from benchmarks.support.node_with_turn_timing import TOGGLE
 from benchmarks.support.process_usage import cpu_s, memory_mib
 from benchmarks.support.report import markdown_table
 from benchmarks.support.tls_cluster import TIMEOUT_S, TlsCluster, url_of
@@ -44,7 +45,7 @@ class Trial:
 
     async def join(self) -> None:
         await asyncio.sleep(SETTLE_S)
-        self._note("no workers: busiest voter, % of a core", max(await _shares(self._voters(), IDLE_S / 2)))
+        self._note("no workers: busiest voter, % of a core", await self._busiest_share())
         self._note("no workers: largest voter, MiB resident", self._voter_mib())
         await self._fleet.start()
         with self._measuring("all join"):
@@ -54,7 +55,8 @@ class Trial:
         await asyncio.sleep(SETTLE_S)
         leader, real = await wait_until_ready(self._cluster), self._fleet.real_processes()
         before = await self._cluster.status(leader)
-        voters, *workers = await asyncio.gather(*(_shares(pids, IDLE_S) for pids in (self._voters(), *real)))
+        with self._without_turn_timing():
+            voters, *workers = await asyncio.gather(*(_shares(pids, IDLE_S) for pids in (self._voters(), *real)))
         self._note("idle: leader, % of a core", voters.pop(self._cluster.nodes.index(leader)))
         for name, share in zip(("one", "other"), sorted(voters), strict=True):
             self._note(f"idle: {name} follower, % of a core", share)
@@ -81,7 +83,7 @@ class Trial:
         with self._measuring("long run has started everywhere"):
             run_id = await self._start_everywhere("long")
         await asyncio.sleep(SETTLE_S)
-        self._note("long run: busiest voter, % of a core", max(await _shares(self._voters(), IDLE_S / 2)))
+        self._note("long run: busiest voter, % of a core", await self._busiest_share())
         killed = await self._kill("follower", run_id)
         self._cluster.nodes[killed].spawn()
         await wait_until_ready(self._cluster, TIMEOUT_S)
@@ -154,6 +156,18 @@ class Trial:
         self._note(f"{title}, CPU s", sum(map(cpu_s, pids)) - before_s)
         for unit, value in zip(("ms", "CPU ms"), self._cluster.longest_turn_ms(began_s), strict=True):
             self._note(f"{title}, longest turn, {unit}", value)
+
+    async def _busiest_share(self) -> float:
+        with self._without_turn_timing():
+            return max(await _shares(self._voters(), IDLE_S / 2))
+
+    @contextmanager
+    def _without_turn_timing(self) -> Iterator[None]:
+        for pid in self._voters():
+            os.kill(pid, TOGGLE)
+        yield
+        for pid in self._voters():
+            os.kill(pid, TOGGLE)
 
     def _voters(self) -> list[int]:
         return [node.process.pid for node in self._cluster.nodes if node.process is not None and node.alive]

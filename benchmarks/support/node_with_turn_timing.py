@@ -4,18 +4,21 @@
 
 A turn runs all callbacks that are ready, so many short callbacks can make a long turn. Each turn longer than LONG_MS
 becomes a JSON line. `cpu_ms` is the processor time of the thread. The rest of `wall_ms` was spent waiting for a core.
+The timing has a cost of its own, so the signal TOGGLE turns it off, and on again.
 """
 
 from __future__ import annotations
 
 import json
 import selectors
+import signal
 import sys
 import threading
 import time
 from typing import IO
 
 LONG_MS = 1.0
+TOGGLE = signal.SIGVTALRM
 
 
 def watch_turns(out: IO[str]) -> None:
@@ -34,7 +37,13 @@ def watch_turns(out: IO[str]) -> None:
         began = time.perf_counter(), time.thread_time()
         return ready
 
-    selectors.DefaultSelector.select = timed  # type: ignore[assignment,method-assign]
+    def toggle(*_: object) -> None:
+        nonlocal began
+        began, chosen = None, select if selectors.DefaultSelector.select is not select else timed
+        selectors.DefaultSelector.select = chosen  # type: ignore[assignment,method-assign]
+
+    toggle()
+    signal.signal(TOGGLE, toggle)
 
 
 def main() -> None:
