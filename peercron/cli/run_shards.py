@@ -29,7 +29,12 @@ def summary_of_large(run: RunView) -> ShardSummary | None:
 
 def summary_lines(run: RunView, summary: ShardSummary) -> list[tuple[str, str]]:
     """Return labels and texts: the counts, the failures by error line, and the commands that go on from there."""
-    lines = [("shards", wrapped(counts_line(summary), LABEL_WIDTH))]
+    return [("shards", wrapped(counts_line(summary), LABEL_WIDTH)), *cause_lines(run, summary)]
+
+
+def cause_lines(run: RunView, summary: ShardSummary) -> list[tuple[str, str]]:
+    """Return `summary_lines` without the counts."""
+    lines = []
     for label, cause, names in group_lines(summary):
         lines.append((label, wrapped(cause, LABEL_WIDTH) + (f"\n  {names}" if names else "")))
     states = dict.fromkeys(group["state"] for group in summary["failures"])

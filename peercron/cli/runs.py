@@ -26,7 +26,7 @@ from peercron.cli.output import (
 )
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_parameters, run_path
-from peercron.cli.run_shards import LABEL_WIDTH, shards, summary_lines, summary_of_large
+from peercron.cli.run_shards import LABEL_WIDTH, cause_lines, shards, summary_lines, summary_of_large
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -169,13 +169,13 @@ def show(run_id: str) -> None:
         ("payload", _payload(row.get("payload"))),
         ("state", _state(row)),
         ("mode", row["mode"] or ""),
-        ("reason", wrapped(row["reason"], LABEL_WIDTH) if summary_of_large(row) else row["reason"]),
+        ("reason", wrapped(row["reason"], LABEL_WIDTH) if summary_of_large(row) else _fitted(row["reason"] or "")),
         ("flow", row.get("flow") or ""),
         ("item", f"{row['item'] or 'a removed item'} of queue {row['queue']}" if "queue" in row else ""),
         ("not before", row["not_before"] or ""),
         ("finished", row["finished_at"] or ""),
         ("checkpoint", counted(row["checkpoint_bytes"], "byte") if row.get("checkpoint_bytes") else ""),
-        *((f"attempt {attempt['n']}", _attempt(attempt)) for attempt in row["attempts"]),
+        *((f"attempt {attempt['n']}", _fitted(_attempt(attempt))) for attempt in row["attempts"]),
         *_shard_lines(row),
         ("contenders", ", ".join(row.get("asked", ()))),
         ("output", row["output_tail"].rstrip()),
@@ -186,10 +186,19 @@ def show(run_id: str) -> None:
 def _shard_lines(row: RunView) -> list[tuple[str, str]]:
     if summary := summary_of_large(row):
         return summary_lines(row, summary)
-    return [
-        *((f"shard {shard['n']}", _shard(shard)) for shard in row.get("shards", ())),
+    lines = [
+        *((f"shard {shard['n']}", _fitted(_shard(shard))) for shard in row.get("shards", ())),
         *(("left out", f"{node['node']}  ({node['reason']})") for node in row.get("absent", ())),
     ]
+    summary = row.get("shard_summary")
+    if summary and summary["failures"] and row["mode"] == "parallel":
+        lines += cause_lines(row, {**summary, "left_out": 0, "left_out_reasons": []})  # these nodes are listed above
+    return lines
+
+
+def _fitted(text: str) -> str:
+    """Wrap a text for a terminal. A pipe gets it on one line."""
+    return wrapped(text, LABEL_WIDTH) if sys.stdout.isatty() else text
 
 
 def _payload(payload: PayloadView | None) -> str:

@@ -91,6 +91,8 @@ def create(
     from peercron.api.credentials import digest_of, fresh_token
     from peercron.api.endpoint import NoQuery
 
+    if "worker" in scopes and not group:
+        raise click.UsageError("--scope worker needs --group NAME: the group that the workers join")
     options, secret = _with_root_access(options_of(), secret_file, cluster), fresh_token()
     caller, is_first = options, not options.call(api.LIST, NoQuery())["tokens"]
     if is_first and secret_file is None:

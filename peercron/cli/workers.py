@@ -35,6 +35,10 @@ if TYPE_CHECKING:
 PATH: Final = "/v1/workers"
 #: Without a filter, the table of `worker list` has all workers up to this number. Of more, it has only lost ones.
 LISTED_UNASKED: Final = 20
+_NO_GROUP_OPTION: Final = (
+    "a worker has no --group, because its token names the group:\n"
+    "  peercron token create NAME --scope worker --group GROUP --out FILE"
+)
 STATES: Final = ("online", "offline", "stopping", "stopped", "lost", "drained", "removed")
 
 
@@ -87,7 +91,12 @@ class WorkerCommands(click.Group):
         is_for_group = args[0] in ("-h", "--help") or not args[0].startswith("-") if args else False
         if is_for_group or extra.get("resilient_parsing"):
             return super().make_context(info_name, args, parent, **extra)
-        return run_worker.worker.make_context(info_name, args, parent, **extra)
+        try:
+            return run_worker.worker.make_context(info_name, args, parent, **extra)
+        except click.NoSuchOption as error:
+            if error.option_name == "--group":
+                raise click.UsageError(_NO_GROUP_OPTION, error.ctx) from None
+            raise
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         self.format_commands(ctx, formatter)

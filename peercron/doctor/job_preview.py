@@ -33,6 +33,7 @@ from peercron.core.schedule.gaps import longest_gap
 from peercron.core.schedule.in_words import likely_mistake, schedule_in_words
 from peercron.core.schedule.slots import depends_on_uid, next_slot, skipped_local_time
 from peercron.core.schedule.zones import zone_named
+from peercron.core.views.name_lists import first_names
 from peercron.doctor.join_preview import notes_on_join
 from peercron.doctor.secrets_preview import notes_on_secrets
 from peercron.text.remote_commands import note_on_remote_work
@@ -228,9 +229,10 @@ def _notes_on_workers(state: ClusterState, definition: Definition) -> Iterator[s
     empty = [group for group in definition.workers if group not in worker_index(state).groups]
     if empty:
         waits = ", so runs wait" if len(empty) == len(definition.workers) else ""
+        others = f"the groups are {first_names(known)}; " if (known := sorted(worker_index(state).groups)) else ""
         yield (
-            f"workers: no worker has joined {', '.join(empty)}{waits}; `peercron worker` joins with a token from "
-            f"`peercron token create NAME --scope worker --group {empty[0]}`"
+            f"workers: no worker has joined {', '.join(empty)}{waits}; {others}`peercron worker` joins with a token "
+            f"from `peercron token create NAME --scope worker --group {empty[0]}`"
         )
         return
     named = dict.fromkeys((*definition.nodes, *definition.order))

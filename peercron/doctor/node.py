@@ -14,6 +14,7 @@ from peercron.core.doctor.finding import Finding, critical, note, warning
 from peercron.core.histogram import Histogram
 from peercron.core.limits import CLOCK_BOUND_MS
 from peercron.core.model.alerts import ChannelKind
+from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.doctor.history import history_findings
 from peercron.doctor.logged_warnings import logged_findings
@@ -80,6 +81,10 @@ def _settings(where: str, node: NodePort) -> Iterator[Finding]:
         yield warning("not_durable", where, what, "start the node without --durability memory")
 
 
+def _may_run_on(node: NodePort, definition: Definition) -> bool:
+    return not definition.workers and (not definition.nodes or node.name in definition.nodes)
+
+
 def _users_of_jobs(where: str, node: NodePort) -> Iterator[Finding]:
     """Report jobs that would fail here because they set another `user`, and this node does not run as root."""
     runs_as = node.status().get("runs_as", "root")
@@ -90,7 +95,7 @@ def _users_of_jobs(where: str, node: NodePort) -> Iterator[Finding]:
         for definition in (job.definition for job in tuple(node.state.jobs.values()))
         if isinstance(task := definition.task, CommandTask)
         and task.user not in ("", runs_as)
-        and (not definition.nodes or node.name in definition.nodes)
+        and _may_run_on(node, definition)
     ]
     if users:
         names = sorted(set(users))
@@ -107,7 +112,7 @@ def _mail(where: str, node: NodePort) -> Iterator[Finding]:
     if node.settings.smtp or sendmail_program() is not None:
         return
     definitions = [job.definition for job in tuple(node.state.jobs.values()) if job.definition.mailto]
-    jobs = sum(not definition.nodes or node.name in definition.nodes for definition in definitions)
+    jobs = sum(_may_run_on(node, definition) for definition in definitions)
     users = [counted(jobs, "job")] if jobs else []
     users += [f"channel {name}" for name, each in node.state.channels.items() if each.kind is ChannelKind.MAIL]
     if users:

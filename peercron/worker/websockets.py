@@ -24,6 +24,9 @@ UNSENT_MAX: Final = 256
 CLOSE_S: Final = 1.0
 
 _TOO_OLD: Final = "it serves no workers; upgrade all members to peercron 0.4 or later"
+_PEER_PORT: Final = (
+    "it asks for a client certificate, like the --peers port of a node; give the HTTP port in --addr, by default 8400"
+)
 _BAD_TOKEN: Final = (
     "it refuses the token; pass one from `peercron token create NAME --scope worker --group GROUP` with --token-file"
 )
@@ -142,6 +145,8 @@ def _failure(error: aiohttp.ClientError | OSError) -> ConnectFailed:
         return ConnectFailed(NOT_HTTP)
     if isinstance(error, aiohttp.ClientConnectorSSLError) and "WRONG_VERSION_NUMBER" in str(error.os_error):
         return ConnectFailed("it does not use TLS; check the scheme and the port in --addr", needs_operator=True)
+    if "CERTIFICATE_REQUIRED" in str(error):
+        return ConnectFailed(_PEER_PORT, needs_operator=True)
     if isinstance(error, aiohttp.ServerDisconnectedError):
         return ConnectFailed("it has closed the connection; if it uses TLS, the address must begin with https://")
     return ConnectFailed(reason_of(error), needs_operator=isinstance(error, aiohttp.ClientConnectorCertificateError))

@@ -101,3 +101,19 @@ def test_remove_needs_one_name_or_a_known_group(shell):
         assert shell("worker", "remove", *arguments).exit_code == 2
     assert "the groups are web" in shell("worker", "remove", "--offline", "--group", "wbe").stderr
     assert len(shell.node.state.workers) == 1
+
+
+def test_the_failures_of_a_small_run_are_grouped_too(shell):
+    change(shell, add_fleet, 8)
+    run_id = change(shell, start_patch, 8)
+    change(shell, end_patch, run_id, 8)
+    shown = screen(shell, "run", "show", run_id)
+    assert "shard 0 " in shown
+    assert f"exit code 100: {LOCKED}\n" in shown
+    assert f"peercron run retry {run_id} --failed" in shown
+    assert shown.count("left out  ") == 1
+
+
+def test_the_group_belongs_to_the_token(shell):
+    assert "its token names the group" in shell("worker", "--group", "web").output
+    assert "needs --group NAME" in shell("token", "create", "hosts", "--scope", "worker").output

@@ -49,7 +49,7 @@ def test_the_nodes_of_a_test_cluster_stand_in_for_workers():
     ("keys", "begins"),
     [
         ({"workers": ("web",), "nodes": ("p",)}, None),
-        ({"workers": ("db",)}, "workers: no worker has joined db, so runs wait;"),
+        ({"workers": ("db",)}, "workers: no worker has joined db, so runs wait; the groups are web;"),
         ({"workers": ("web", "db")}, "workers: no worker has joined db;"),
         ({"workers": ("web",), "nodes": ("a",)}, "nodes: there is no worker a in web"),
         ({"workers": ("web",), "where": "dc == 'x'"}, "where: no worker of web matches"),

@@ -4,13 +4,13 @@ import ssl
 from contextlib import asynccontextmanager
 
 import pytest
-from aiohttp import web
+from aiohttp import ClientOSError, web
 
 from peercron.client.errors import NODE_HEADER
 from peercron.config.worker_settings import WorkerSettings
 from peercron.wire.worker_messages import CONNECT_PATH
 from peercron.worker.connections import ConnectFailed
-from peercron.worker.websockets import WebSocketConnector
+from peercron.worker.websockets import WebSocketConnector, _failure
 from tests.net.tls.certificate_authority import Authority
 
 
@@ -76,3 +76,9 @@ async def test_errors_of_tls_name_their_cure(tmp_path):
         async with serving(tmp_path, echo, tls) as (connector, address):
             with pytest.raises(ConnectFailed, match=words):
                 await connector.connect(f"{scheme}://{address}")
+
+
+def test_the_port_of_the_peers_is_told_from_the_http_port():
+    failure = _failure(ClientOSError(1, "[SSL: TLSV13_ALERT_CERTIFICATE_REQUIRED] tlsv13 alert certificate required"))
+    assert "give the HTTP port" in str(failure)
+    assert failure.needs_operator

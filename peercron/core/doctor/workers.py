@@ -84,6 +84,8 @@ def of_job_on_workers(state: ClusterState, job: Job) -> Iterator[Finding]:
         has = "has no workers" if unknown else "has no worker that is online and not drained"
         what = f"group {', '.join(idle)} {has}" + ", so the job cannot run" * nowhere
         advice = f"peercron token create NAME --scope worker --group {idle[0]}, then peercron worker on each host"
+        if index.groups:
+            advice = f"name another group ({first_names(sorted(index.groups))}), or add workers: {advice}"
         found = warning if nowhere and not job.paused else note
         yield found(
             "job_without_workers", where, what, advice if unknown else f"peercron worker list --group {idle[0]}"

@@ -91,6 +91,7 @@ def explain(state: ClusterState, job: Job, now_ms: int | None = None) -> Explana
             *_waiting_nights(state, job),
             *_next_slot(state, job),
             *_resources(state, job, nodes),
+            *_unused_workers(state, job),
         ],
         "nodes": [{"node": name, "may_run": not reason, "why": words(reason)} for name, reason in listed],
         "heard": _heard(state, job),
@@ -299,6 +300,11 @@ def _trigger_text(job: Job) -> str:
             return "the job has no schedule: it runs only on request"
         case _:
             return ""
+
+
+def _unused_workers(state: ClusterState, job: Job) -> Iterator[str]:
+    if state.workers and not job.definition.workers:
+        yield "the job runs only on members, because it names no group in `workers`"
 
 
 def _workers(job: Job, nodes: dict[str, str]) -> str:

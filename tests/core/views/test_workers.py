@@ -192,3 +192,12 @@ def test_a_simulation_runs_jobs_on_workers():
     events = list(simulate(state, from_ms=NOW, through_ms=NOW + 5 * SECOND, run_ms=10))
     assert {(each.what, each.node[:4]) for each in events} == {("starts", "web-")}
     assert len(events) >= 4
+
+
+def test_a_misspelt_or_missing_group_is_pointed_out():
+    state = with_workers("w")
+    (finding,) = of_job(state, put(state, workers=("wbe",)), NOW)
+    assert finding.advice.startswith("name another group (web)")
+    for each, groups, is_told in ((state, (), True), (state, ("web",), False), (with_workers(), (), False)):
+        why = explain(each, put(each, workers=groups))["why"]
+        assert any("only on members" in sentence for sentence in why) == is_told

@@ -188,6 +188,15 @@ async def test_a_node_that_cannot_send_the_mail_of_jobs_and_channels_is_found(
     assert await found(site) == {}
 
 
+async def test_a_node_needs_no_user_and_no_mail_for_jobs_of_workers(site: Site, monkeypatch) -> None:
+    monkeypatch.setattr(node_findings, "sendmail_program", lambda: None)
+    status = site.node.status() | {"runs_as": "svc"}
+    monkeypatch.setattr(site.node, "status", lambda: status)
+    await site.put_job("a", user="ann", mailto="ops@example.org", workers=["web"])
+    assert [job.definition.workers for job in site.node.state.jobs.values()] == [("web",)]
+    assert (await site.get("/v1/doctor?scope=node")).json["findings"] == []
+
+
 async def test_a_run_that_waits_without_a_cause_is_reported(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(doctor, "SECOND_LOOK_S", 0.0)
     await site.node.do(SetPool("db", 0))
