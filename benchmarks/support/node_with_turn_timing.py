@@ -30,8 +30,9 @@ def watch_turns(out: IO[str]) -> None:
         nonlocal began
         if threading.current_thread() is not threading.main_thread():
             return select(selector, timeout)
-        if began is not None and (wall_ms := (time.perf_counter() - began[0]) * 1e3) > LONG_MS:
-            cpu_ms = (time.thread_time() - began[1]) * 1e3
+        turn = began  # the signal may clear `began` at any point
+        if turn is not None and (wall_ms := (time.perf_counter() - turn[0]) * 1e3) > LONG_MS:
+            cpu_ms = (time.thread_time() - turn[1]) * 1e3
             out.write(json.dumps({"at_s": time.monotonic(), "wall_ms": wall_ms, "cpu_ms": cpu_ms}) + "\n")
         ready = select(selector, timeout)
         began = time.perf_counter(), time.thread_time()
