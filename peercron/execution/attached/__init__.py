@@ -1,0 +1,1 @@
+"""The processes of an application that have attached to the node of their host."""
