@@ -11,9 +11,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import select
 import socket
 import ssl
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -26,11 +28,15 @@ log: logging.Logger = logging.getLogger(__name__)
 BACKLOG: Final = 1_024
 #: Maximum number of unfinished TLS handshakes. Further clients wait in the backlog until one ends or has stalled.
 OPENING_MAX: Final = 128
-#: A handshake has stalled when it has waited this long for its client. Then another client may take its place.
-STALLED_S: Final = 0.25
+#: A connection has stalled when its client has sent nothing for STALLED_S, or has not completed the handshake
+#: STALLED_HANDSHAKE_S after it began. Then another client may take its place. One that waits for its turn keeps it.
+STALLED_S, STALLED_HANDSHAKE_S = 0.25, 1.0
 #: In one turn of the event loop, at most this many connections are accepted, and this many handshakes begin.
 #: A handshake takes 1 to 8 ms. With fewer, a busy node with long turns admits the workers of a lost one too late.
 PER_TURN_MAX: Final = 12
+#: After a turn with handshakes that took longer, half as many begin in the next. Otherwise the heartbeats of connected
+#: workers would be late, and these workers would connect anew too.
+LONG_TURN_S: Final = 0.08
 #: Maximum duration of a handshake.
 OPENING_S: Final = 5.0
 #: Pause after the system refused to accept a connection, for example because this process has too many open files.
@@ -43,11 +49,43 @@ class _Opening:
 
     accepted: socket.socket
     origin: str
-    #: When it began to wait for its client, by the clock of the event loop.
-    since_s: float
+    #: From when it counts as stalled, by the clock of the event loop.
+    stalls_s: float
     #: True: a transport owns the socket and will close it. An earlier close would let another connection reuse the
     #: descriptor while the transport still reads from it.
     has_transport: bool = False
+
+
+class _Turns:
+    """Gives each handshake a turn of the event loop in which it may begin, in the order of their arrival."""
+
+    def __init__(self) -> None:
+        self._waiting: deque[tuple[asyncio.Future[bool], socket.socket]] = deque()
+        self._per_turn = PER_TURN_MAX
+        self._is_scheduled = False
+
+    async def wait(self, accepted: socket.socket) -> bool:
+        """Wait for the turn. Returns False if the client has given up meanwhile."""
+        loop = asyncio.get_running_loop()
+        turn: asyncio.Future[bool] = loop.create_future()
+        self._waiting.append((turn, accepted))
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            loop.call_soon(self._admit, loop.time())
+        return await turn
+
+    def _admit(self, previous_s: float) -> None:
+        loop = asyncio.get_running_loop()
+        is_long = loop.time() - previous_s > LONG_TURN_S
+        left = self._per_turn = max(1, self._per_turn // 2) if is_long else min(PER_TURN_MAX, self._per_turn + 1)
+        while self._waiting and left:
+            turn, accepted = self._waiting.popleft()
+            if not turn.done():
+                turn.set_result(not _has_hung_up(accepted))
+                left -= turn.result()
+        self._is_scheduled = bool(self._waiting)
+        if self._is_scheduled:
+            loop.call_soon(self._admit, loop.time())
 
 
 class Acceptor:
@@ -77,7 +115,7 @@ class Acceptor:
         #: The connections that are being set up, by their tasks.
         self._opening: dict[asyncio.Task[None], _Opening] = {}
         self._one_ended = asyncio.Event()
-        self._begins_in_turn = asyncio.Semaphore(PER_TURN_MAX)
+        self._turns = _Turns()
 
     async def listen(self, host: str, port: int) -> None:
         """Start listening at this address, in addition to earlier ones. Raises OSError if it is not available."""
@@ -138,8 +176,8 @@ class Acceptor:
         """Wait until fewer than OPENING_MAX handshakes are unfinished. Cancel the one that has stalled the longest."""
         loop = asyncio.get_running_loop()
         while len(self._opening) >= OPENING_MAX:
-            task = min(self._opening, key=lambda each: self._opening[each].since_s)
-            stalls_in_s = self._opening[task].since_s + STALLED_S - loop.time()
+            task = min(self._opening, key=lambda each: self._opening[each].stalls_s)
+            stalls_in_s = min(self._opening[task].stalls_s - loop.time(), STALLED_S)
             if stalls_in_s <= 0 and not task.cancelling():
                 task.cancel()
             self._one_ended.clear()
@@ -149,7 +187,7 @@ class Acceptor:
 
     def _open(self, accepted: socket.socket, origin: str) -> None:
         loop = asyncio.get_running_loop()
-        opening = _Opening(accepted, origin, loop.time())
+        opening = _Opening(accepted, origin, loop.time() + STALLED_S)
         task = loop.create_task(self._set_up(opening))
         self._opening[task] = opening
         task.add_done_callback(self._opened)
@@ -158,10 +196,8 @@ class Acceptor:
         """Give the connection to its protocol. If TLS is required and the client sent HTTP, send `plain_response`."""
         tls = self._tls()
         with suppress(OSError):  # also TimeoutError
-            if tls is not None:
-                await self._wait_for_turn(opening)
-                if _has_hung_up(opening.accepted):  # under overload, such handshakes would keep all others waiting
-                    return
+            if tls is not None and not await self._wait_for_turn(opening):
+                return
             if not self._plain_response:
                 await self._handshake(opening, tls)
                 return
@@ -170,15 +206,14 @@ class Acceptor:
                 if await self._handshake(opening, tls):
                     copy.send(self._plain_response)
 
-    async def _wait_for_turn(self, opening: _Opening) -> None:
-        """Wait for the client's first bytes, and then for a turn of the event loop in which the handshake may begin."""
-        loop = asyncio.get_running_loop()
+    async def _wait_for_turn(self, opening: _Opening) -> bool:
+        """Wait for the client's first bytes, and then for the turn of its handshake. Returns False if it has left."""
         async with asyncio.timeout(OPENING_S):
             await _wait_until_readable(opening.accepted)
-        opening.since_s = loop.time()
-        await self._begins_in_turn.acquire()
-        loop.call_soon(self._begins_in_turn.release)
-        opening.since_s = loop.time()
+        opening.stalls_s = math.inf
+        may_begin = await self._turns.wait(opening.accepted)
+        opening.stalls_s = asyncio.get_running_loop().time() + STALLED_HANDSHAKE_S
+        return may_begin
 
     async def _handshake(self, opening: _Opening, tls: ssl.SSLContext | None) -> bool:
         """Set up an accepted connection. Returns True if its TLS handshake failed because the client sent HTTP."""

@@ -202,6 +202,12 @@ class Confirmed:
     number: int
 
 
+@_message("waiting")
+@dataclass(frozen=True, slots=True)
+class Waiting:
+    """Answers a heartbeat if the one before it is unconfirmed: this voter is alive, and waits for its leader."""
+
+
 @_message("answer")
 @dataclass(frozen=True, slots=True)
 class Answer:
@@ -284,7 +290,7 @@ class ReadOutput:
 
 
 FromWorker = Hello | Heartbeat | Report | OutputPiece | UploadOutput
-FromVoter = Welcome | Rejected | Expired | Confirmed | Answer | Assigned | Spec | Checks | ReadOutput
+FromVoter = Welcome | Rejected | Expired | Confirmed | Waiting | Answer | Assigned | Spec | Checks | ReadOutput
 
 _FROM_WORKER: Final = {_TAGS[row]: row for row in get_args(FromWorker)}
 _FROM_VOTER: Final = {_TAGS[row]: row for row in get_args(FromVoter)}

@@ -9,19 +9,21 @@ from typing import Final
 HEARTBEAT_SHARE: Final = 2 / 15
 STOP_SHARE: Final = 10 / 15
 KILL_SHARE: Final = 13 / 15
-#: The longest random wait before a worker leaves a silent voter, and its first timeout for the next connection.
+#: The longest random wait before a worker leaves a silent voter, and the time that this leaves for connecting.
 FAILOVER_SHARE: Final = 3 / 15
-QUICK_CONNECT_SHARE: Final = 2 / 15
+RECONNECT_SHARE: Final = 2 / 15
 #: A voter that sends other messages is busy, and gets one more heartbeat's time. Then the random wait is this short.
 LATE_FAILOVER_SHARE: Final = 1.5 / 15
+#: A worker stays with a voter whose confirmations keep coming, if they are at most this many heartbeats late.
+LATE_HEARTBEATS_MAX: Final = 3
 #: Heartbeats leave at whole multiples of this time by the wall clock. So a voter wakes up once for many of them.
 GRID_SHARE: Final = 0.5 / 15
 #: The oldest unconfirmed heartbeat is forgotten beyond this number. It could no longer extend the lease anyway.
 UNCONFIRMED_MAX: Final = 16
 
 assert KILL_SHARE * 1.02 < 1, "the clocks of two machines may run at rates that differ by 2 %"
-assert 2 * HEARTBEAT_SHARE + FAILOVER_SHARE + QUICK_CONNECT_SHARE < STOP_SHARE, "the loss of a voter ends no run"
-assert 3 * HEARTBEAT_SHARE + LATE_FAILOVER_SHARE + QUICK_CONNECT_SHARE < STOP_SHARE
+assert 2 * HEARTBEAT_SHARE + FAILOVER_SHARE + RECONNECT_SHARE < STOP_SHARE, "the loss of a voter ends no run"
+assert 3 * HEARTBEAT_SHARE + LATE_FAILOVER_SHARE + RECONNECT_SHARE < STOP_SHARE
 assert UNCONFIRMED_MAX * HEARTBEAT_SHARE > 1
 
 

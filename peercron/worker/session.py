@@ -18,6 +18,7 @@ from peercron.worker.lease import (
     HEARTBEAT_SHARE,
     KILL_SHARE,
     LATE_FAILOVER_SHARE,
+    LATE_HEARTBEATS_MAX,
     STOP_SHARE,
     Lease,
     until_next_heartbeat_s,
@@ -77,6 +78,8 @@ class WorkerSession:
         self._heartbeats: asyncio.TimerHandle | None = None
         #: Whether the voter has sent anything since the last heartbeat, and whether that has excused its delay.
         self._has_heard = self._was_patient = False
+        #: When it last confirmed a heartbeat although a later one had been sent, in monotonic seconds.
+        self._confirmed_late_s = float("-inf")
         #: Set while the worker needs another connection.
         self._troubled = asyncio.Event()
         #: The message with which the voter has closed the connection, until `run` has handled it.
@@ -180,9 +183,11 @@ class WorkerSession:
         other voters too.
         """
         unconfirmed = 0 if is_first else self._lease.unconfirmed
+        is_recent = self._clock.monotonic() - self._confirmed_late_s < 2 * self._lease_s * HEARTBEAT_SHARE
+        is_slow = is_recent and unconfirmed <= LATE_HEARTBEATS_MAX
         if not unconfirmed:
             self._was_patient = False
-        elif unconfirmed == 1 and self._has_heard:
+        elif is_slow or (unconfirmed == 1 and self._has_heard):
             self._was_patient = True
         elif not self._troubled.is_set():
             self._fail(f"it has confirmed no heartbeat for {self._lease_s * HEARTBEAT_SHARE:g} s")
@@ -214,9 +219,15 @@ class WorkerSession:
             case wire.Confirmed(number):
                 if self._lease.confirm(number):
                     self._troubled.clear()
+                    if self._lease.unconfirmed:
+                        self._confirmed_late_s = self._clock.monotonic()
                     begins_s, lease_s = self._lease.begins_s, self._lease_s
                     stop_at_s, kill_at_s = begins_s + lease_s * STOP_SHARE, begins_s + lease_s * KILL_SHARE
                     self._owner.lease_extended(stop_at_s, kill_at_s, lease_s * HEARTBEAT_SHARE)
+            case wire.Waiting():
+                if self._lease.unconfirmed <= 2:  # noqa: PLR2004 - the overdue heartbeat, and the one that it answers
+                    self._was_patient = True
+                    self._troubled.clear()
             case wire.Answer():
                 self.reports.answered(message)
             case wire.Welcome():

@@ -12,12 +12,13 @@ from peercron.clock import Clock
 from peercron.errors import Expelled, Refused
 from peercron.wire import worker_messages as wire
 from peercron.worker.connections import ConnectFailed, Connection, Connector
-from peercron.worker.lease import FAILOVER_SHARE, QUICK_CONNECT_SHARE
+from peercron.worker.lease import FAILOVER_SHARE
 from peercron.worker.voter_addresses import VoterAddresses
 
 log = logging.getLogger(__name__)
 
-#: Timeout for a connection, and then for the answer to `Hello`, as shares of the lease.
+#: Timeout for a connection, and then for the answer to `Hello`, as shares of the lease. After the first round they are
+#: twice as long: if many workers wait for a busy voter, those that give up only waste its handshakes.
 CONNECT_SHARE: Final = 5 / 15
 WELCOME_SHARE: Final = 5 / 15
 #: The longest pause between two addresses in the first round. Later rounds are slower, because the whole cluster has a
@@ -71,9 +72,8 @@ class VoterSearch:
             for url in self._addresses.to_try(failed):
                 if is_needless():
                     return None
-                connect_s = lease_s * (QUICK_CONNECT_SHARE if is_first_round and failed else CONNECT_SHARE)
                 try:
-                    return await self._ask(url, connect_s, lease_s)
+                    return await self._ask(url, lease_s, patience=1 if is_first_round else 2)
                 except ConnectFailed as error:
                     self.note(url, str(error))
                     hopeless = self.problem if error.needs_operator else hopeless
@@ -108,7 +108,8 @@ class VoterSearch:
             self._logged[url] = reason, now_s
             log.warning("voter_unavailable", extra={"url": url, "reason": reason})
 
-    async def _ask(self, url: str, connect_s: float, lease_s: float) -> Found:
+    async def _ask(self, url: str, lease_s: float, *, patience: int) -> Found:
+        connect_s = lease_s * CONNECT_SHARE * patience
         try:
             async with asyncio.timeout(connect_s):
                 connection = await self._connector.connect(url)
@@ -116,7 +117,7 @@ class VoterSearch:
             raise ConnectFailed(f"no connection within {connect_s:g} s") from None
         answer = None
         try:
-            answer = await self._greet(connection, lease_s * WELCOME_SHARE)
+            answer = await self._greet(connection, lease_s * WELCOME_SHARE * patience)
         finally:
             if not isinstance(answer, wire.Welcome):
                 connection.close()

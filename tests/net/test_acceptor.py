@@ -83,6 +83,7 @@ def first_message(client: ssl.SSLContext) -> bytes:
 async def test_stalled_handshakes_never_exceed_the_limit_and_keep_no_client_out(monkeypatch) -> None:
     monkeypatch.setattr(acceptor, "OPENING_MAX", 4)
     monkeypatch.setattr(acceptor, "STALLED_S", 0.02)
+    monkeypatch.setattr(acceptor, "STALLED_HANDSHAKE_S", 0.1)
     monkeypatch.setattr(acceptor, "OPENING_S", 60)
     (server, client), port, unfinished = contexts(), free_port(), []
 
@@ -106,6 +107,7 @@ async def test_stalled_handshakes_never_exceed_the_limit_and_keep_no_client_out(
 async def test_a_burst_waits_in_the_backlog_and_no_handshake_is_cancelled(monkeypatch) -> None:
     monkeypatch.setattr(acceptor, "OPENING_MAX", 2)
     monkeypatch.setattr(acceptor, "STALLED_S", 60)
+    monkeypatch.setattr(acceptor, "STALLED_HANDSHAKE_S", 60)
     (server, client), port = contexts(), free_port()
     accepting = Acceptor(Greeter, tls=lambda: server)
     await accepting.listen(HOST, port)
@@ -134,7 +136,9 @@ async def test_a_client_that_has_given_up_costs_no_handshake() -> None:
     assert len(begun) == 1
 
 
-async def test_only_a_few_handshakes_begin_in_one_turn() -> None:
+@pytest.mark.parametrize(("long_turn_s", "per_turn"), [(60, [12, 12, 8]), (-1, [6, 3, *[1] * 23])])
+async def test_only_a_few_handshakes_begin_in_one_turn_and_fewer_after_a_long_one(monkeypatch, long_turn_s, per_turn):
+    monkeypatch.setattr(acceptor, "LONG_TURN_S", long_turn_s)
     (server, client), port, turn, begun, admitted = contexts(), free_port(), 0, Counter(), []
     server.sni_callback = lambda *_: begun.update([turn])
     accepting = Acceptor(Greeter, tls=lambda: server, admit=lambda: admitted.append(None) or True)
@@ -150,7 +154,7 @@ async def test_only_a_few_handshakes_begin_in_one_turn() -> None:
                 turn += 1
                 await asyncio.sleep(0)
         await accepting.close()
-    assert max(begun.values()) == 12
+    assert list(begun.values()) == per_turn
 
 
 async def test_a_cancelled_handshake_leaves_its_socket_to_the_transport(monkeypatch) -> None:
@@ -169,3 +173,24 @@ async def test_a_cancelled_handshake_leaves_its_socket_to_the_transport(monkeypa
         with await handed_over.get() as accepted:
             await accepting.close()
             assert accepted.fileno() >= 0
+
+
+async def test_a_client_that_waits_for_its_turn_keeps_its_place(monkeypatch) -> None:
+    for name, value in {"OPENING_MAX": 8, "LONG_TURN_S": -1, "STALLED_S": 0.05, "STALLED_HANDSHAKE_S": 60}.items():
+        monkeypatch.setattr(acceptor, name, value)
+    (server, client), port, loop = contexts(), free_port(), asyncio.get_running_loop()
+    accepting, wait = Acceptor(Greeter, tls=lambda: server), acceptor._Turns.wait
+
+    async def wait_long(turns, accepted):
+        await asyncio.sleep(0.2)
+        return await wait(turns, accepted)
+
+    monkeypatch.setattr(acceptor._Turns, "wait", wait_long)
+    await accepting.listen(HOST, port)
+    with ExitStack() as stack:
+        clients = [stack.enter_context(socket.create_connection((HOST, port))) for _ in range(12)]
+        for each in clients:
+            each.sendall(first_message(client))
+            each.setblocking(False)
+        assert await loop.sock_recv(clients[0], 1)
+        await accepting.close()

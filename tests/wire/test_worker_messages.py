@@ -48,6 +48,7 @@ FROM_VOTER = (
     wire.Rejected(wire.SESSION_IN_USE, "why", retry=True, term=2),
     wire.Expired(5),
     wire.Confirmed(3),
+    wire.Waiting(),
     *(wire.Answer(4, verdict) for verdict in (Done(10), Refused(10, Refusal.STALE_TOKEN, "why"), None)),
     wire.Assigned(9, ((ASSIGNMENT, AttemptTerms(10, LostAfterRange(1, 20), 1_000, False)),), False, True),
     *(wire.Spec(AttemptSpec("7f/1", 9, 1, "job", 0, task, 1, 2, {"A": "b"}, payload=b"p"), "a@b") for task in TASKS),

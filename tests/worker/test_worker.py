@@ -352,3 +352,19 @@ def test_a_directory_that_cannot_be_used_is_left_unchanged_and_unlocked(tmp_path
         Stage(tmp_path, token="")
     assert {path.name for path in tmp_path.iterdir()} == {name, "lock"}
     LockedDirectory(tmp_path).close()
+
+
+@pytest.mark.parametrize(("delays_s", "stays"), [((1, 3, 4.5, 5.5), True), ((1, 3, 4.5, 6, 7.5, 9, 10.5, 12), False)])
+@in_manual_time
+async def test_a_worker_stays_with_a_slow_voter_while_its_confirmations_still_give_a_lease(tmp_path, delays_s, stays):
+    stage = await Stage(tmp_path).started()
+    link, delays = stage.link, iter(delays_s)
+    tell, loop = link.tell, asyncio.get_running_loop()
+
+    def tell_late(*messages):
+        tell(wire.Waiting())
+        loop.call_later(next(delays, delays_s[-1]), tell, *messages)
+
+    link.tell = tell_late
+    await asyncio.sleep(60)
+    assert (len(stage.hellos) == 1) == stays

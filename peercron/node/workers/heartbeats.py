@@ -15,7 +15,7 @@ from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.workers.background_tasks import Tasks
 from peercron.node.workers.connections import ServedWorker
 from peercron.node.workers.leases import WorkerLeases
-from peercron.wire.worker_messages import Confirmed
+from peercron.wire.worker_messages import Confirmed, Waiting
 
 #: The kinds of messages between members: (batch id, sessions), and (batch id, positions that are not confirmed).
 BATCH, BATCH_CONFIRMED = "heartbeats", "heartbeats_confirmed"
@@ -57,6 +57,8 @@ class HeartbeatRelay:
 
     def add(self, worker: ServedWorker, number: int, *, is_first: bool) -> None:
         """Put a heartbeat into the next batch."""
+        if worker in self._unconfirmed and self._driver.replica.kernel.leader is not None:
+            worker.send(Waiting())
         self._unconfirmed[worker] = number
         hurries = is_first and (self._process, self._count) not in self._batches
         if self._timer is None or (hurries and not self._is_hurried):
