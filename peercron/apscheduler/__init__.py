@@ -4,4 +4,6 @@
 
 Usually, each process that calls `start` runs a node. The cluster runs each slot of a job once, however many processes
 there are. Job functions run in separate processes. `peercron job logs NAME` shows what they printed.
+
+New programs should use `peercron.contrib.apscheduler`, whose schedulers are subclasses of the real ones.
 """

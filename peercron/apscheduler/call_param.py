@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any
 
 from peercron.apscheduler.function_call import TYPE, VALUE
+from peercron.apscheduler.successor import ADVICE
 from peercron.embedded.node import module_name
 
 
@@ -35,7 +36,8 @@ def describe_call(function: Callable[..., object] | str, args: Iterable[object],
         return json.dumps({"function": target} | given, default=_describe)
     except TypeError as error:
         raise ValueError(
-            f"{target}: another process gets the arguments, so they must be JSON, datetimes or dataclasses: {error}"
+            f"{target}: another process gets the arguments, so they must be JSON, datetimes or dataclasses: {error}; "
+            f"{ADVICE}"
         ) from None
 
 
@@ -49,7 +51,7 @@ def target_of(function: Callable[..., object]) -> str:
     if "<" in name or isinstance(function, partial) or (inspect.ismethod(function) and not isinstance(owner, type)):
         raise ValueError(
             f"{function!r} runs in another process, which cannot import it: "
-            "use a function at the top level of a module, and give its arguments as `args`"
+            f"use a function at the top level of a module, and give its arguments as `args`; {ADVICE}"
         )
     return f"{module_name(function.__module__)}:{name}"
 

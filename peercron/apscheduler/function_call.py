@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import json
+import threading
 from datetime import date, datetime, timedelta
 from operator import attrgetter
 from typing import Any, Final
@@ -17,6 +18,8 @@ PARAM: Final = "call"
 START, END = "start", "end"
 #: A value without a JSON type, such as a datetime, is encoded as a JSON object with these two keys.
 TYPE, VALUE = "$type", "value"
+#: Set in the process of a run once the function is called. Before that, its module may add jobs while it is imported.
+called: Final = threading.Event()
 
 
 class FunctionCall(Job):
@@ -33,7 +36,9 @@ class FunctionCall(Job):
         if (start and ctx.slot < datetime.fromisoformat(start)) or (end and ctx.slot > datetime.fromisoformat(end)):
             return
         call = json.loads(ctx.params[PARAM], object_hook=_restore)
-        returned = _find(call["function"])(*call["args"], **call["kwargs"])
+        function = _find(call["function"])
+        called.set()
+        returned = function(*call["args"], **call["kwargs"])
         if inspect.iscoroutine(returned):
             import asyncio
 

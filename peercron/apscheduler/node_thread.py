@@ -6,12 +6,13 @@ import logging
 import os
 import sys
 import threading
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from peercron.apscheduler.function_call import END, PARAM, START
+from peercron.apscheduler.successor import warn
 from peercron.client import SyncClient
 from peercron.client.json_types import JobView
 from peercron.client.leases import TRANSIENT
@@ -39,6 +40,10 @@ WAITS_FOR_START: Final = "its start_date has not come"
 PAUSE_MARGIN: Final = timedelta(seconds=10)
 #: When no job has changed for this long, the scheduler deletes jobs that will not run again.
 CLEANUP_S: Final = 3_600.0
+#: The first cleanup comes sooner. It also warns of jobs that the program has not added by then.
+FIRST_CLEANUP_S: Final = 5.0
+#: That warning names at most this many jobs.
+JOBS_NAMED: Final = 10
 #: Pause before a failed request is sent again. Threads that wait for the start of the node also poll at this interval.
 RETRY_S: Final = 0.3
 #: After this time, `stop` returns even if changes are not sent yet or the node still runs.
@@ -57,11 +62,13 @@ class NodeThread:
 
     Args:
         arguments: arguments of `peercron.Node`.
+        added: the ids of the jobs that the scheduler has now.
         show_output: after a scheduled function has run on a node of this program, print the last 2 KiB of its output.
     """
 
-    def __init__(self, arguments: Mapping[str, Any], *, show_output: bool) -> None:
-        self._arguments, self._show_output = arguments, show_output
+    def __init__(self, arguments: Mapping[str, Any], added: Container[str], *, show_output: bool) -> None:
+        self._arguments, self._added, self._show_output = arguments, added, show_output
+        self._has_listed = False
         #: Job -> its definition, or None if the job must be deleted. The first entry is sent next.
         self._changes: dict[str, Definition | None] = {}
         self._changed = threading.Condition()
@@ -136,6 +143,8 @@ class NodeThread:
         """Wait for a change and send it. Returns False when the scheduler stops."""
         while not self._wait_for_change():
             _delete_ended_jobs(client)
+            if not self._has_listed:
+                self._warn_of_other_jobs(client)
         with self._changed:
             if not self._changes:
                 return False
@@ -161,10 +170,25 @@ class NodeThread:
             log.error("the cluster refused a change of job %s: %s", job, error)  # noqa: TRY400 - a refusal needs no traceback
         return True
 
+    def _warn_of_other_jobs(self, client: SyncClient) -> None:
+        """Name the repeating jobs whose `add_job` is gone. They are not deleted, because a user may have added them."""
+        with suppress(PeercronError):  # the next cleanup tries again
+            rows = client.jobs.list(owner=OWNER)
+            self._has_listed = True
+            others = [row["name"] for row in rows if "at" not in row and row["name"] not in self._added]
+            if others:
+                names = " ".join(others[:JOBS_NAMED]) + " …" * (len(others) > JOBS_NAMED)
+                warn(
+                    f"the cluster also runs {counted(len(others), 'job')} that this process has not added and "
+                    f"get_jobs() does not list: {names}; delete one with scheduler.remove_job(ID) or "
+                    "`peercron job rm ID`. This adapter cannot drop a job whose add_job line is gone"
+                )
+
     def _wait_for_change(self) -> bool:
-        """Wait until a job changes or the scheduler stops. Returns False if neither happens within CLEANUP_S."""
+        """Wait until a job changes or the scheduler stops. Returns False if a cleanup is due first."""
+        timeout_s = CLEANUP_S if self._has_listed else FIRST_CLEANUP_S
         with self._changed:
-            return self._changed.wait_for(lambda: bool(self._changes) or self._stopping.is_set(), CLEANUP_S)
+            return self._changed.wait_for(lambda: bool(self._changes) or self._stopping.is_set(), timeout_s)
 
 
 class _OutputPrinter:

@@ -15,7 +15,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from peercron.apscheduler import node_thread
+from peercron.apscheduler import function_call, node_thread
 from peercron.apscheduler.call_param import describe_call
 from peercron.apscheduler.executors.pool import ProcessPoolExecutor, ThreadPoolExecutor
 from peercron.apscheduler.function_call import PARAM, FunctionCall
@@ -33,6 +33,12 @@ from peercron.jobs import Facts, RunContext, perform
 from peercron.jobspec.parse import read_job
 from peercron.units import format_instant, instant_ms
 from tests.polling import until
+
+
+@pytest.fixture(autouse=True)
+def outside_a_job():
+    yield
+    function_call.called.clear()
 
 
 def tick(text: str = "tick") -> None: ...
@@ -288,7 +294,7 @@ def test_a_job_is_not_deleted_while_its_last_run_is_active() -> None:
 
 
 def test_jobs_can_be_changed_during_a_cleanup(monkeypatch: pytest.MonkeyPatch) -> None:
-    thread = node_thread.NodeThread({}, show_output=False)
+    thread = node_thread.NodeThread({}, (), show_output=False)
 
     def delete_ended_jobs(_: object) -> None:
         sender = threading.Thread(target=thread.send, args=("tick", None), daemon=True)
@@ -296,9 +302,9 @@ def test_jobs_can_be_changed_during_a_cleanup(monkeypatch: pytest.MonkeyPatch) -
         sender.join(10)
         assert not sender.is_alive()
 
-    monkeypatch.setattr(node_thread, "CLEANUP_S", 0)
+    monkeypatch.setattr(node_thread, "FIRST_CLEANUP_S", 0)
     monkeypatch.setattr(node_thread, "_delete_ended_jobs", delete_ended_jobs)
-    client = Mock()
+    client = Mock(**{"jobs.list.return_value": []})
     thread._send_next(client)
     assert client.jobs.delete.mock_calls == [call("tick")]
 
@@ -342,7 +348,7 @@ def test_a_scheduler_in_gunicorns_master_starts_in_each_worker(monkeypatch: pyte
     monkeypatch.setattr(node_thread, "RETRY_S", 0)
     is_master = Mock(side_effect=[True, True, False])
     monkeypatch.setattr(node_thread, "gunicorn_processes", Mock(is_master=is_master))
-    thread = node_thread.NodeThread({}, show_output=False)
+    thread = node_thread.NodeThread({}, (), show_output=False)
     thread.start()
     assert not began.is_set()
     start_in_worker = register.call_args.kwargs["after_in_child"]
@@ -398,3 +404,53 @@ def test_output_that_the_terminal_cannot_show_does_not_end_the_printing(monkeypa
     printer.stop()
     stdout.seek(0)
     assert stdout.read() == "ü ? 5"
+
+
+def test_a_job_whose_line_is_gone_is_named_once_after_the_start(monkeypatch, caplog):
+    monkeypatch.setattr(node_thread, "FIRST_CLEANUP_S", 0)
+    thread, client = node_thread.NodeThread({}, {"kept"}, show_output=False), Mock()
+    client.jobs.list.return_value = [{"name": "kept"}, {"name": "gone"}, {"name": "reminder", "at": "2030-01-01"}]
+    monkeypatch.setattr(node_thread, "_delete_ended_jobs", lambda _: thread.stop())
+    thread._send_next(client)
+    (warning,) = caplog.messages
+    assert "get_jobs() does not list: gone; delete" in warning
+    assert "peercron.contrib.apscheduler" in warning
+
+
+def add_another_job():
+    BackgroundScheduler().add_job(tick, id="another")
+
+
+async def test_a_job_that_adds_a_job_is_told_that_this_has_no_effect(caplog):
+    job = BackgroundScheduler().add_job(add_another_job, "interval", hours=1)
+    assert caplog.messages == []
+    slot = datetime(2027, 1, 1, tzinfo=UTC)
+    facts = Facts(
+        job="default/x", run_id="u/1", slot=slot, attempt=1, token=7, node="a", params=job.definition["params"]
+    )
+    await perform(FunctionCall, RunContext(facts, None))
+    assert "job another has no effect" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        lambda: BackgroundScheduler().add_job(
+            tick, "interval", hours=1, next_run_time=datetime(2027, 1, 1, tzinfo=UTC)
+        ),
+        lambda: BackgroundScheduler(jobstores={"default": SQLAlchemyJobStore(url="sqlite://")}),
+        lambda: BackgroundScheduler({"apscheduler.executors.default": {"type": "threadpool"}}),
+        lambda: BackgroundScheduler().add_executor(ThreadPoolExecutor(2)),
+        lambda: BackgroundScheduler().add_jobstore("memory"),
+        lambda: BackgroundScheduler().add_listener(print),
+        lambda: BackgroundScheduler().add_job(lambda: None),
+        lambda: BackgroundScheduler().add_job(tick, args=[object()]),
+    ],
+)
+def test_whatever_the_adapter_cannot_do_names_its_successor(caplog, use):
+    try:
+        use()
+        said = caplog.text
+    except (ValueError, NotImplementedError) as error:
+        said = str(error)
+    assert "peercron.contrib.apscheduler" in said

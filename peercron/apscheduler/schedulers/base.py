@@ -14,11 +14,12 @@ from datetime import UTC, datetime, tzinfo
 from typing import Any, Final, TextIO, TypeVar, Unpack
 
 from peercron.apscheduler.call_param import describe_call
-from peercron.apscheduler.function_call import END, PARAM, START, FunctionCall
+from peercron.apscheduler.function_call import END, PARAM, START, FunctionCall, called
 from peercron.apscheduler.job import Job, JobOptions
 from peercron.apscheduler.jobstores.base import JobLookupError
 from peercron.apscheduler.node_thread import OWNER, NodeThread
 from peercron.apscheduler.schedulers import SchedulerAlreadyRunningError
+from peercron.apscheduler.successor import ADVICE, warn
 from peercron.apscheduler.triggers.base import BaseTrigger, zone_name
 from peercron.apscheduler.triggers.cron import CronTrigger
 from peercron.apscheduler.triggers.date import DateTrigger
@@ -42,6 +43,11 @@ PEERS: Final = "127.0.0.1:7400"
 PREFIX: Final = "apscheduler."
 #: A scheduler with at least this many jobs saves memory by forgetting those whose `run_date` has passed.
 PRUNED_JOBS_MIN: Final = 1_000
+#: Settings that the scheduler ignores -> the warning.
+WITHOUT_EFFECT: Final = {
+    "executors": "executors have no effect: each run has a process of its own",
+    "jobstores": "job stores have no effect: the cluster keeps the jobs, and the jobs in other stores do not run",
+}
 
 log = logging.getLogger("peercron.apscheduler")
 
@@ -68,7 +74,6 @@ class BaseScheduler:
         show_output: bool = True,
         **more: object,
     ) -> None:
-        del more
         self._zone = ""
         self._defaults: dict[str, Any] = {}
         self._node_arguments, self._show_output = {"peers": PEERS, **(node or {})}, show_output
@@ -77,7 +82,7 @@ class BaseScheduler:
         self._adding = threading.RLock()
         self._prune_at = PRUNED_JOBS_MIN
         self._thread: NodeThread | None = None
-        self.configure(gconfig, timezone=timezone, job_defaults=job_defaults)
+        self.configure(gconfig, PREFIX, timezone=timezone, job_defaults=job_defaults, **more)
 
     def configure(
         self,
@@ -89,10 +94,13 @@ class BaseScheduler:
         **more: object,
     ) -> None:
         """Change the time zone and the job defaults of a scheduler that is not running. Ignores all other settings."""
-        del more
         if self.running:
             raise SchedulerAlreadyRunningError("the scheduler is running: call `configure` before `start`")
         settings = {key.removeprefix(prefix): value for key, value in (gconfig or {}).items()}
+        for kind in sorted(
+            {key.partition(".")[0] for key, value in (settings | more).items() if value} & WITHOUT_EFFECT.keys()
+        ):
+            warn(WITHOUT_EFFECT[kind])
         zone: Any = timezone or settings.get("timezone")
         self._zone = zone_name(zone) or self._zone or _zone_of_host()
         in_settings = {
@@ -120,7 +128,7 @@ class BaseScheduler:
         """
         if self._thread is not None:
             raise SchedulerAlreadyRunningError("the scheduler is running already")
-        self._thread = NodeThread(self._node_arguments, show_output=self._show_output)
+        self._thread = NodeThread(self._node_arguments, self._jobs, show_output=self._show_output)
         for job in tuple(self._jobs.values()):
             job.definition |= {"paused": True} if paused else {}
             self._thread.send(job.id, job.definition)
@@ -182,7 +190,7 @@ class BaseScheduler:
             "next_run_time": next_run_time,
         }
         if next_run_time not in (None, UNDEFINED):
-            log.warning("next_run_time has no effect: the first run is at the next time of the trigger")
+            warn("next_run_time has no effect: the first run is at the next time of the trigger")
         trigger = self._trigger(trigger, trigger_args)
         definition = self._definition(trigger, given)
         with self._adding:
@@ -220,7 +228,7 @@ class BaseScheduler:
         return self.modify_job(job_id, trigger=self._trigger(trigger, trigger_args))
 
     def get_jobs(self, jobstore: str | None = None, pending: bool | None = None) -> list[Job]:
-        """Return the jobs that this scheduler has added."""
+        """Return the jobs that this scheduler has added. A warning after the start names the other scheduled jobs."""
         return list(self._jobs.values())
 
     def get_job(self, job_id: str, jobstore: str | None = None) -> Job | None:
@@ -234,6 +242,7 @@ class BaseScheduler:
     def remove_job(self, job_id: str, jobstore: str | None = None) -> None:
         """Remove a job from this scheduler. If the scheduler is running, also remove the job from the cluster."""
         self._jobs.pop(job_id, None)
+        _warn_inside_job(job_id)
         if self._thread is not None:
             self._thread.send(job_id, None)
 
@@ -249,14 +258,20 @@ class BaseScheduler:
         return self._set_paused(job_id, paused=False)
 
     def add_executor(self, executor: object, alias: str = "default", **options: object) -> None:
-        """Do nothing: the cluster runs each job in a process of its own."""
+        """Only warn: the cluster runs each job in a process of its own."""
+        del executor, alias, options
+        warn(WITHOUT_EFFECT["executors"])
 
     def add_jobstore(self, jobstore: object, alias: str = "default", **options: object) -> None:
-        """Do nothing: the cluster keeps the jobs."""
+        """Only warn: the cluster keeps the jobs."""
+        del jobstore, alias, options
+        warn(WITHOUT_EFFECT["jobstores"])
 
     def add_listener(self, callback: Callable[..., object], mask: int = 0) -> None:
         """Raise NotImplementedError. Listeners are not supported, because jobs run in other processes."""
-        raise NotImplementedError("listeners are not supported: read `peercron.SyncClient().events(kinds=['run'])`")
+        raise NotImplementedError(
+            f"listeners are not supported: read `peercron.SyncClient().events(kinds=['run'])`; {ADVICE}"
+        )
 
     def _trigger(self, trigger: str | BaseTrigger | None, arguments: Mapping[str, object]) -> BaseTrigger:
         if isinstance(trigger, BaseTrigger):
@@ -304,6 +319,7 @@ class BaseScheduler:
         return job
 
     def _send(self, job: Job) -> None:
+        _warn_inside_job(job.id)
         if self._thread is not None:
             self._thread.send(job.id, dict(job.definition))
 
@@ -332,6 +348,12 @@ class BaseScheduler:
                 if "at" in job.definition and not job.definition.get("paused") and job.next_run_time is None:
                     self._jobs.pop(job.id, None)
             self._prune_at = max(PRUNED_JOBS_MIN, 2 * len(self._jobs))
+
+
+def _warn_inside_job(job_id: str) -> None:
+    """Warn, and do not raise: a job may build the whole application again, with its calls of `add_job`."""
+    if called.is_set():
+        warn(f"the change of job {job_id} has no effect, because it is made inside a job, in a process of its own")
 
 
 def _is_true(value: object) -> bool:
