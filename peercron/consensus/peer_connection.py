@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Final, Protocol
 
 from peercron.errors import PeerRejected
+from peercron.net.local_users import Sender, sender_of
 from peercron.net.tls.certificate_hosts import is_valid_for
 from peercron.net.tls.handshake_errors import reason_of
 from peercron.wire.frames import NONCE_BYTES, Channel, Claim, Credentials
@@ -30,6 +31,7 @@ class ConnectionOwner(Protocol):
     """The interface that a connection needs from the transport."""
 
     credentials: Credentials
+    refuses_other_users: bool
 
     def opened(self, connection: PeerConnection) -> bool:
         """Register a new connection. Returns False if the transport is closing."""
@@ -106,6 +108,7 @@ class PeerConnection(asyncio.Protocol):
             payloads = self._channel.receive(data)
             self._write(self._channel.take())
             if self.peer is None and self._channel.peer is not None:
+                self._check_user()
                 self.peer = self._channel.peer
                 self._owner.proven(self, self.claim)
             for payload in payloads:
@@ -152,6 +155,10 @@ class PeerConnection(asyncio.Protocol):
     def close(self) -> None:
         if self._socket is not None:
             self._socket.abort()
+
+    def _check_user(self) -> None:
+        if self._owner.refuses_other_users and sender_of(self._socket) is Sender.OTHER_USER:
+            raise PeerRejected("it runs as another user; give all nodes the same --secret-file to allow that")
 
     def _write(self, data: bytes) -> None:
         if not data or self._socket is None or self._socket.is_closing():

@@ -84,6 +84,7 @@ class Transport:
             every node that belongs to no cluster yet is rejected.
         rng: random generator for the pauses between two attempts to connect.
         certificates: for TLS between members; None: no TLS.
+        refuses_other_users: reject processes of other users of this host. Without a secret, each could be a member.
     """
 
     def __init__(
@@ -95,8 +96,9 @@ class Transport:
         admission: PeerAdmission | None = None,
         rng: random.Random | None = None,
         certificates: NodeCertificates | None = None,
+        refuses_other_users: bool = False,
     ) -> None:
-        self.credentials = credentials
+        self.credentials, self.refuses_other_users = credentials, refuses_other_users
         self._peers, self._listener, self._admission = dict(peers), listener, admission
         self._certificates = certificates
         self._hints: tuple[Address, ...] = ()

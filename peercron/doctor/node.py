@@ -68,7 +68,8 @@ def node_findings(node: NodePort, now_ms: int) -> Iterator[Finding]:
 
 def _settings(where: str, node: NodePort) -> Iterator[Finding]:
     settings = node.settings
-    if not node.access().required and not is_loopback(split_address(settings.http)[0]):
+    is_guarded = node.access().required or (settings.has_parent and settings.secret is not None)
+    if not is_guarded and not is_loopback(split_address(settings.http)[0]):
         what = f"no access token is set: anyone who can reach {settings.http} can run commands on all nodes"
         yield warning(
             "no_tokens", where, what, "run `peercron token create NAME --scope admin`, then create a token per program"

@@ -1,8 +1,9 @@
 """Access control: access tokens with scopes, the root credential, and the credentials of running attempts.
 
-Most routes require a scope. While the cluster has no access tokens, every request has all scopes. Otherwise the node
-checks the request against the tokens that it knows. This works without a leader, unless the node has just started and
-may not know the tokens yet. A linearizable read is checked again after the read barrier, against the newest tokens.
+Most routes require a scope. While the cluster has no access tokens, every request has all scopes; but the node of an
+application then serves only its own user and root. Otherwise the node checks the request against the tokens that it
+knows. This works without a leader, unless the node has just started and may not know the tokens yet. A linearizable
+read is checked again after the read barrier, against the newest tokens.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import asyncio
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
+from weakref import WeakKeyDictionary
 
 from aiohttp import web
 
@@ -31,6 +33,7 @@ from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK, node_of
 from peercron.http.reverse_proxies import PROXY_USER, ProxyUser
 from peercron.http.worker_runs import WORKER_RUN, WorkerRun, check_route, worker_run
+from peercron.net.local_users import Sender, sender_of
 from peercron.node.port import NodePort
 
 #: The scope that a request needs. Not set if the route needs none. Some handlers set it later, by calling `authorize`.
@@ -50,6 +53,8 @@ CATCH_UP_S: Final = 0.4
 CATCH_UP_TRIES: Final = 3
 #: How long a request waits in a read barrier for the newest tokens. A token that is still unknown then is rejected.
 TOKEN_LOOKUP_S: Final = 1.0
+#: Connection -> who has opened it.
+_SENDERS: Final[WeakKeyDictionary[asyncio.BaseProtocol, Sender]] = WeakKeyDictionary()
 
 
 class TokenSync:
@@ -178,7 +183,7 @@ def authorize_again(request: web.Request) -> None:
             advice = "ask an administrator of the cluster to give one of your groups this scope (--proxy-scopes)"
             raise Refused("forbidden", f"permission denied: this request needs scope {scope}; {has}; {advice}")
         return
-    if not known.required:
+    if not known.required and not _is_stranger(request):
         if (run_id := _run_of(request)) is not None:
             request[CALLER] = f"run {run_id}"
         return
@@ -192,12 +197,28 @@ def authorize_again(request: web.Request) -> None:
         raise Refused("forbidden", f"permission denied: this request needs scope {scope}; {has}; {GET_A_TOKEN}")
 
 
+def _is_stranger(request: web.Request) -> bool:
+    """Return whether the node belongs to an application, and the request is not from that application's user or root.
+
+    Such a request needs a credential even while the cluster has no tokens: jobs run with the application's secrets.
+    """
+    settings = node_of(request).settings
+    if not settings.has_parent:
+        return False
+    if (sender := _SENDERS.get(request.protocol)) is None:
+        sender = _SENDERS[request.protocol] = sender_of(request.protocol.transport)
+    # With --insecure and no secret, the nodes on other hosts have no credential that they could show.
+    return sender is Sender.OTHER_USER or (
+        sender is Sender.OTHER_HOST and not (settings.insecure and not settings.secret)
+    )
+
+
 def scopes_of(request: web.Request) -> list[Scope]:
     """Return the scopes of the request's sender. If the cluster has no access tokens, return all scopes."""
     if (user := _proxy_user(request)) is not None:
         return sorted(user.scopes)
     known = node_of(request).access()
-    return sorted(_caller(request, known).scopes if known.required else ALL_SCOPES)
+    return sorted(_caller(request, known).scopes if known.required or _is_stranger(request) else ALL_SCOPES)
 
 
 def _proxy_user(request: web.Request) -> ProxyUser | None:
@@ -216,11 +237,12 @@ def forwarded_credentials(request: web.Request) -> dict[str, str]:
     """Return the header with which this node asks another node on behalf of an authorized request.
 
     That is the client's own token, so that the other node checks the permissions itself. The user of a proxy has no
-    token, and the other node need not trust that proxy. So this node asks with the root credential.
+    token, and the other node need not trust that proxy. So this node asks with the root credential. It does the same
+    for the user of its application, whom only this host's kernel knows.
     """
-    if _proxy_user(request) is None:
-        return {name: request.headers[name] for name in ("Authorization",) if name in request.headers}
     node, now_ms = node_of(request), request.app[CLOCK].wall_ms()
+    if _proxy_user(request) is None and (node.access().required or not node.settings.has_parent):
+        return {name: request.headers[name] for name in ("Authorization",) if name in request.headers}
     return {"Authorization": f"Bearer {root_credential(node.credential_key, node.settings.cluster, now_ms)}"}
 
 
@@ -246,6 +268,11 @@ def is_root(request: web.Request) -> bool:
 
 def _caller(request: web.Request, known: KnownTokens) -> Caller:
     shown, node = bearer_token(request), node_of(request)
+    if not shown and not known.required:
+        detail = (
+            "this node belongs to an application, and without a token it serves only that application's user and root"
+        )
+        raise Refused("unauthenticated", f"{detail}; run the command as one of them on this host, or {GET_A_TOKEN}")
     if not shown:
         detail = f"access token required: send `Authorization: Bearer pcr_…`; {GET_A_TOKEN}"
         raise Refused("unauthenticated", detail)
@@ -303,7 +330,7 @@ def authenticate_attempt(request: web.Request, run_id: str, token: int) -> str:
     # Without a cluster secret, each node signs with its own key, so this node cannot check a credential from another
     # node. If there are no access tokens either, every client has full access. Then it is enough that the credential
     # names this attempt.
-    is_open = node.settings.secret is None and not node.access().required
+    is_open = node.settings.secret is None and not node.access().required and not _is_stranger(request)
     is_signed = is_run_credential(shown, node.credential_key, node.settings.cluster, run_id, token)
     if not is_signed and not (is_open and parse_run_credential(shown) == (run_id, token)):
         message = f"must be `Bearer` and the PEERCRON_TOKEN of this attempt of run {run_id}"

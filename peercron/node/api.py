@@ -170,7 +170,9 @@ class NodeApi:
     @property
     def open_access_warning(self) -> str:
         """See the function `open_access_warning`."""
-        return open_access_warning(self.settings.http, token_required=self.access().required)
+        settings = self.settings
+        is_guarded = settings.has_parent and settings.secret is not None  # see `http.auth`
+        return open_access_warning(settings.http, token_required=is_guarded or self.access().required)
 
     @property
     def counters(self) -> Counters:

@@ -115,7 +115,15 @@ class NodeDependencies:
         credentials = Credentials(
             identity.member, identity.cluster, key, identity.incarnation, identity.address, identity.session
         )
-        return Transport(credentials, {}, listener, admission=admission, rng=self.rng, certificates=self._certificates)
+        return Transport(
+            credentials,
+            {},
+            listener,
+            admission=admission,
+            rng=self.rng,
+            certificates=self._certificates,
+            refuses_other_users=self.settings.has_parent and not self.settings.secret,
+        )
 
     def executor(self, on_started: OnStarted, on_finished: OnFinished) -> Executor:
         """Return the supervisor, which runs this node's attempts."""
