@@ -1,204 +1,299 @@
-"""Runs jobs with `in_process = True` in the process of the application.
+"""An application's side of all messages about jobs; `execution.attached` lists them.
 
-Each run still has a worker process. Through a socket, the worker asks the application to run the job: see
-`execution.application_calls`. The worker passes the output and the result on to the node, and a cancellation to the
-job. So timeouts and retries work as for other runs. If the worker ends, the job is cancelled.
+It declares the jobs, runs the attempts that the node sends, and logs the failures of all others. Attempts outlive the
+connection: their results wait here until a node has them in its log.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 import os
-import sys
 import threading
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
 from contextlib import suppress
-from operator import attrgetter
 from typing import Any, Final
 
-from peercron.embedded.loop_watch import Watched
-from peercron.embedded.run_output import RunOutput
-from peercron.embedded.socket_folders import SocketFolder
-from peercron.execution.constants import LINE_BYTES_MAX, OUTPUT_FILE_BYTES_MAX, TRACEBACK_CHARS_MAX
-from peercron.execution.flow_result_files import encode_result
-from peercron.execution.guardian_protocol import encode
+from peercron.clock import SystemClock
+from peercron.embedded.job_modules import JobModules
+from peercron.embedded.job_runs import Ending, JobRun, JobRunner, log_failure
+from peercron.execution import reasons
+from peercron.execution.attached.declarations import Declaration
+from peercron.execution.attached.records import lock_record
+from peercron.execution.class_work import result_of
+from peercron.execution.output import Output
 from peercron.jobs.cluster_client import ClusterClient, context_from
-from peercron.jobs.context import RunContext
-from peercron.jobs.job_class import Job, describe_error, perform
-from peercron.jobs.tracebacks import format_traceback
-from peercron.text.masking import PIECE_BYTES_MAX
+from peercron.text.masking import NO_MASK
 
-#: How long a cancelled job may keep running after the worker process that asked for it has ended. If the job takes
-#: longer, new runs of its class fail in this application until the cancelled job has ended.
+Message = dict[str, Any]
+
+#: If this process has had no node for this long, it cancels its attempts: the cluster may have given them away.
+NODE_AWAY_S: Final = 30.0
+#: When the application stops, a cancelled job gets this long to end.
 CANCEL_S: Final = 1.0
-#: Output is sent in messages of at most this many characters. A message must fit into LINE_BYTES_MAX even if JSON needs
-#: 12 bytes for each character.
-PART_CHARS: Final = 64 * 1024
 #: Timeout for closing the connections of a job's client.
 CLOSE_S: Final = 1.0
+#: How long a stopping application waits until the node's log has its results.
+FORGET_S, POLL_S = 1.0, 0.01
 
 log = logging.getLogger(__name__)
 
-assert 12 * PART_CHARS < LINE_BYTES_MAX
+#: The descriptors of the records that this process has locked.
+_records: set[int] = set()
 
 
-class _Worker:
-    """The connection to the worker process of a run. The worker has asked this application to run the job."""
-
-    def __init__(self, writer: asyncio.StreamWriter) -> None:
-        self._writer, self._loop, self._thread = writer, asyncio.get_running_loop(), threading.get_ident()
-
-    def send(self, **message: Any) -> None:
-        """Send a message. Works in any thread."""
-        if threading.get_ident() == self._thread:
-            self._write(message)
-        else:
-            self._loop.call_soon_threadsafe(self._write, message)
-
-    def print(self, text: str) -> None:
-        """Send output of the job. Drops the output if too much is already buffered for the worker."""
-        for start in range(0, len(text), PART_CHARS):
-            if self._writer.transport.get_write_buffer_size() < OUTPUT_FILE_BYTES_MAX:
-                self.send(output=text[start : start + PART_CHARS])
-
-    def _write(self, message: dict[str, Any]) -> None:
-        if not self._writer.is_closing():
-            self._writer.write(encode(message))
+def _close_inherited_records() -> None:
+    """Keep a forked child from holding the locks of its parent, whose attempts would then seem to outlive it."""
+    while _records:
+        with suppress(OSError):
+            os.close(_records.pop())
 
 
-class InProcessCalls:
-    """The socket through which workers ask this application to run jobs with `in_process = True`.
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_close_inherited_records)
 
-    `main` is the name by which the workers import this program's module `__main__`, or "" if they cannot import it.
-    """
 
-    def __init__(self, main: str) -> None:
-        self._main = main
-        #: The path of the socket, or "" if it has not been opened.
-        self.path = ""
-        self._folder: SocketFolder | None = None
-        self._server: asyncio.Server | None = None
-        self._output = RunOutput()
-        #: The tasks of cancelled jobs that keep running after their run has ended. Each value is the "module:Class".
-        self._left: dict[asyncio.Task[dict[str, Any]], str] = {}
+class _Attempt:
+    """An attempt that this process holds: it runs, or its result waits for the node."""
+
+    def __init__(self, message: Message) -> None:
+        self.key: str = message["key"]
+        self.run: JobRun | None = None
+        #: The messages `begun` and `ended`, which the next node may ask for.
+        self.reports: list[Message] = []
+        self.mask = NO_MASK
+        #: The outcome and the reason with which the attempt was cancelled.
+        self.cancelled: tuple[str, str] | None = None
+        self.is_over = self.is_forgotten = False
+        self._output, self._lock, self._pid = Output(message["output"]), threading.RLock(), os.getpid()
+        self._record = -1
+
+    def lock(self, record: str) -> None:
+        """Raises OSError if the attempt must not start."""
+        self._record = lock_record(record)
+        _records.add(self._record)
+
+    def unlock(self) -> None:
+        record, self._record = self._record, -1
+        if record in _records:
+            _records.remove(record)
+            os.close(record)
+
+    def mask_references(self, launch: Any) -> None:
+        """Mask the secrets that the job's `env` and `env_file` refer to. Raises Unresolved."""
+        if launch["env"] or "env_file" in launch:
+            from peercron.execution.shepherd.environment import read_references  # it needs Linux, like the node
+
+            self.mask = read_references(launch, os.environ)
+            self._output.hide(self.mask)
+
+    def write(self, text: str) -> None:
+        """Add to the output. Works in any thread."""
+        if os.getpid() == self._pid:  # in a forked child, the lock may be taken for ever
+            with self._lock:
+                if not self.is_over:
+                    self._output.write(text.encode(errors="backslashreplace"))
+
+    def finish_output(self) -> tuple[str, str]:
+        """Close the output. Returns its tail, and why its file could not be written."""
+        with self._lock:
+            self.is_over = True
+            self._output.finish()
+            return self._output.tail(), self._output.error
+
+    def cancel(self, outcome: str, reason: str) -> None:
+        if self.cancelled is None and self.run is not None:
+            self.cancelled = outcome, reason
+            self.run.cancel(reason, is_failure=outcome == "timed_out")
+
+
+class ApplicationJobs:
+    """The jobs of one process. Use it only in the event loop that is to run them. `JobModules` has the arguments."""
+
+    def __init__(self, modules: Sequence[str], *, main: str, in_process: bool) -> None:
+        self._modules = JobModules(modules, main=main, in_process=in_process)
+        self._runner = JobRunner(echo=in_process)
+        self._declaration: Declaration | None = None
+        self._connection: Callable[[Message], None] | None = None
+        self._attempts: dict[str, _Attempt] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._loading: asyncio.Task[None] | None = None
+        self._node_away: asyncio.TimerHandle | None = None
+        self._is_leaving = False
 
     async def start(self) -> None:
-        """Open the socket, to which only this user can connect. If that fails, the node refuses in-process jobs."""
-        try:
-            self._folder = await asyncio.to_thread(SocketFolder)
-            path = str(self._folder.path / "application")
-            self._server = await asyncio.start_unix_server(self._serve, path, limit=LINE_BYTES_MAX)
-            os.chmod(path, 0o600)
-        except OSError as error:
-            log.warning("jobs with in_process=True cannot run in this process: %s", error)
-        else:
-            self.path = path
+        """Begin to load the modules. This does not wait for them, because one of them may be the caller."""
+        self._loading = asyncio.create_task(self._load())
 
-    async def close(self) -> None:
-        if self._server is not None:
-            self._server.close()
-        if self._folder is not None:
-            await asyncio.to_thread(self._folder.remove)
+    def connected(self, send: Callable[[Message], None]) -> None:
+        """Use a new connection to the node."""
+        self._connection = send
+        if self._node_away is not None:
+            self._node_away.cancel()
+        self._declare()
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        worker = _Worker(writer)
-        try:
-            request = json.loads(await reader.readline())
-            worker.send(**await self._run(request["environ"], request["work"], reader, worker))
-            with suppress(OSError):
-                await writer.drain()
-        except (ValueError, KeyError, TypeError) as error:
-            log.warning("ignored an invalid request for a job: %s", error)
-        except asyncio.CancelledError:
-            # Catch this, because asyncio would log the cancelled task as an error.
-            log.debug("the application ends while a job still runs")
-        finally:
-            writer.close()
+    def disconnected(self) -> None:
+        """Note that the connection has closed. The attempts go on."""
+        was_connected, self._connection = self._connection is not None, None
+        if was_connected and self._attempts and not self._is_leaving:
+            self._node_away = asyncio.get_running_loop().call_later(NODE_AWAY_S, self._cancel_all, reasons.NODE_DIED)
 
-    async def _run(
-        self, environ: dict[str, str], work: dict[str, Any], reader: asyncio.StreamReader, worker: _Worker
-    ) -> dict[str, Any]:
-        """Run a job, and return the message with its outcome. Cancel the job if its worker sends a line or ends.
+    def receive(self, message: Message) -> None:
+        """Handle a message of the node."""
+        attempt = self._attempts.get(message.get("key", ""))
+        match message["is"]:
+            case "run" if attempt is None:
+                self._start(message)
+            case "cancel" if attempt is not None:
+                attempt.cancel(message["outcome"], message["reason"])
+            case "report" if attempt is not None:
+                for report in attempt.reports:
+                    self._send(report)
+            case "forget" if attempt is not None:
+                attempt.is_forgotten = True
+                self._drop_if_done(attempt)
+            case "describe":
+                found = [self._modules.describe(module, message["keys"]) for module in message["modules"]]
+                self._send({"is": "described", "modules": found})
+            case "failed":
+                _log_report(message)
 
-        While the job runs, the only line that the worker sends is a request to cancel the job.
+    async def stop(self, wait_s: float) -> None:
+        """Take no further attempt, give the running ones `wait_s` to end, and cancel the others.
+
+        A job that ignores its cancellation goes on. Its attempt then lasts until it returns or this process exits.
         """
-        target = work["target"]
-        kind = self._find(target)
-        if kind is None:
-            return {"absent": f"in_process: this application has not imported {target}"}
-        if target in self._left.values():
-            reason = "an earlier run was cancelled, but still runs in this application"
-            return {"failed": reason, "traceback": ""}
-        client = ClusterClient(environ, work["ca"], waits_for_cluster=work.get("waits_for_cluster", False))
-        context = context_from(environ, work, client)
-        worker.send(begun=True)
-        call = asyncio.create_task(self._call(kind, context, worker))
-        cancelled = asyncio.create_task(reader.readline())
+        self._is_leaving = True
+        self._send({"is": "leaving"})
+        for pending in (self._loading, self._node_away):
+            if pending is not None:
+                pending.cancel()
         try:
-            await asyncio.wait((call, cancelled), return_when=asyncio.FIRST_COMPLETED)
-            if not call.done():
-                context.cancel()
-                call.cancel()
-                gone = asyncio.create_task(_wait_for_end(reader))
-                await asyncio.wait((call, gone), return_when=asyncio.FIRST_COMPLETED)
-                gone.cancel()
-                await asyncio.wait((call,), timeout=CANCEL_S)
-            if not call.done():
-                log.warning("%s goes on in this process although it was cancelled", context.facts.job)
-                self._left[call] = target
-                call.add_done_callback(self._left.pop)
-                return {"cancelled": True}
-            return call.result()
+            if self._tasks:
+                await asyncio.wait(self._tasks, timeout=wait_s)
+            self._cancel_all(reasons.APPLICATION_STOPPED)
+            if self._tasks:
+                await asyncio.wait(self._tasks, timeout=CANCEL_S)
+            for _ in range(round(FORGET_S / POLL_S)):
+                if self._connection is None or not any(each.is_over for each in self._attempts.values()):
+                    break
+                await asyncio.sleep(POLL_S)
         finally:
-            cancelled.cancel()
-            with suppress(Exception):  # the job has ended: an error here must not change its outcome
-                async with asyncio.timeout(CLOSE_S):
-                    await client.close()
+            self._cancel_all(reasons.APPLICATION_STOPPED)
+            for attempt in self._attempts.values():
+                if attempt.run is None or attempt.is_over:
+                    attempt.unlock()
+                else:
+                    attempt.run.call_when_over(attempt.unlock)
 
-    async def _call(self, kind: type[Job], context: RunContext, worker: _Worker) -> dict[str, Any]:
-        """Run the job in this task. Returns the message that reports its outcome."""
+    async def _load(self) -> None:
+        loaded: Future[Declaration] = Future()
+        loaded.set_running_or_notify_cancel()
 
-        def warn(blocked_ms: int) -> None:
-            advice = "use await for slow calls, or leave out in_process"
-            log.warning("%s blocked the event loop for %d ms; %s", context.facts.job, blocked_ms, advice)
-
-        with self._output.sent_to(worker.print):
+        def load() -> None:
             try:
-                returned = await Watched(perform(kind, context), warn)
-            except asyncio.CancelledError as error:
-                return {"cancelled": True} if context.cancelled.is_set() else _failure(error)
-            except (Exception, SystemExit) as error:  # noqa: BLE001 - any exception makes the run fail
-                # sys.exit() and sys.exit(0) mean success, as they do for a job in a process of its own.
-                if isinstance(error, SystemExit) and error.code in (None, 0):
-                    return {"result": "", "dropped": ""}
-                return _failure(error)
+                loaded.set_result(self._modules.load())
+            except Exception as error:  # noqa: BLE001 - the task logs it
+                loaded.set_exception(error)
+
+        # An import may never end, and the application's exit would wait for a thread of `asyncio.to_thread`.
+        threading.Thread(target=load, name="peercron imports", daemon=True).start()
         try:
-            return {"result": encode_result(returned) if isinstance(returned, dict) else "", "dropped": ""}
-        except (TypeError, ValueError) as error:
-            return {"result": "", "dropped": str(error)}
+            self._declaration = await asyncio.wrap_future(loaded)
+        except Exception:
+            log.exception("this process runs no jobs, because it cannot list them")
+        self._declare()
 
-    def _find(self, target: str) -> type[Job] | None:
-        """Return the in-process job with this name, like "module:Class", or None if this program has no such job."""
-        module, _, name = target.partition(":")
+    def _declare(self) -> None:
+        if self._declaration is not None:
+            facts = {"declaration": self._declaration, "held": list(self._attempts), "is_leaving": self._is_leaving}
+            self._send({"is": "declare", **facts})
+
+    def _send(self, message: Message) -> None:
+        if self._connection is not None:
+            self._connection(message)
+
+    def _report(self, attempt: _Attempt, message: Message) -> None:
+        attempt.reports.append(message | {"key": attempt.key})
+        self._send(attempt.reports[-1])
+
+    def _cancel_all(self, reason: str) -> None:
+        for attempt in self._attempts.values():
+            attempt.cancel("lost", reason)
+
+    def _drop_if_done(self, attempt: _Attempt) -> None:
+        if attempt.is_over and attempt.is_forgotten:
+            attempt.unlock()
+            del self._attempts[attempt.key]
+
+    # One attempt.
+
+    def _start(self, message: Message) -> None:
+        attempt = self._attempts[message["key"]] = _Attempt(message)
+        launch, work = message["launch"], message["work"]
+        if refusal := self._refusal(attempt, message):
+            self._end(attempt, *refusal, never_started=True, was_cancelled=False)
+            return
+        kind, variables = self._modules.find(work["target"]), launch["variables"]
+        assert kind is not None
         try:
-            kind = attrgetter(name)(sys.modules["__main__" if module == self._main else module])
-        except (KeyError, AttributeError):
-            return None
-        return kind if isinstance(kind, type) and issubclass(kind, Job) and kind.in_process is True else None
+            attempt.mask_references(launch)
+            client = ClusterClient(variables, work["ca"], waits_for_cluster=work["waits_for_cluster"])
+            context = context_from(variables, work, client)
+        except Exception as error:  # noqa: BLE001 - for example a missing secret; the node must get an end
+            self._end(attempt, "failed", f"cannot start: {error}", was_cancelled=False)
+            return
+        started_ms = SystemClock().wall_ms()
+        self._report(attempt, {"is": "begun", "started_ms": started_ms})
+        attempt.run = self._runner.start(kind, context, attempt.write, tuple(launch.get("success_codes", ())))
+        task = asyncio.create_task(self._finish(attempt, attempt.run, client, work, started_ms))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    def _refusal(self, attempt: _Attempt, message: Message) -> tuple[str, str] | None:
+        """Lock the attempt's record. Returns an outcome and a reason if the attempt cannot start here."""
+        if self._is_leaving:
+            return "lost", reasons.not_started(reasons.APPLICATION_STOPPED)
+        if self._modules.find(target := message["work"]["target"]) is None:
+            return "refused", f"in_process: this application has not imported {target}"
+        try:
+            attempt.lock(message["record"])
+        except OSError as error:
+            return "lost", reasons.not_started(error.strerror or str(error))
+        return None
+
+    async def _finish(
+        self, attempt: _Attempt, run: JobRun, client: ClusterClient, work: Message, started_ms: int
+    ) -> None:
+        ending: Ending = await asyncio.shield(run.task)
+        result, dropped = result_of(ending.returned, work)
+        if ending.was_cancelled and attempt.cancelled is not None:
+            outcome, reason = attempt.cancelled
+        elif ending.reason:
+            outcome, reason = "failed", ending.reason
+        else:
+            outcome, reason = "succeeded", f"result dropped: {dropped}" if dropped else ""
+        with suppress(Exception):  # the job has ended: an error here must not change its outcome
+            async with asyncio.timeout(CLOSE_S):
+                await client.close()
+        facts = {"exit_code": ending.exit_code, "was_cancelled": ending.was_cancelled, "is_logged": ending.is_logged}
+        self._end(attempt, outcome, reason, result=result, started_ms=started_ms, **facts)
+
+    def _end(self, attempt: _Attempt, outcome: str, reason: str, **facts: object) -> None:
+        tail, error = attempt.finish_output()
+        reason = reasons.with_warning(attempt.mask.text(reason), f"output lost: {error}" if error else "")
+        ended = {"outcome": outcome, "reason": reason, "output_tail": tail, "finished_ms": SystemClock().wall_ms()}
+        self._report(attempt, {"is": "ended", **ended, **facts})
+        self._drop_if_done(attempt)
 
 
-async def _wait_for_end(reader: asyncio.StreamReader) -> None:
-    """Wait until the worker has ended."""
-    with suppress(OSError, ValueError):
-        while await reader.readline():
-            pass
-
-
-def _failure(error: BaseException) -> dict[str, Any]:
-    traceback = format_traceback(error)
-    if len(traceback) > TRACEBACK_CHARS_MAX:
-        # Drop the first line: it may begin inside a secret, whose rest the shepherd could not recognize.
-        end = traceback[-TRACEBACK_CHARS_MAX:]
-        traceback = end.partition("\n")[2] or end[PIECE_BYTES_MAX:]
-    return {"failed": describe_error(error), "traceback": traceback}
+def _log_report(failed: Message) -> None:
+    """Log the end of an attempt that this process has not seen. After a loss or a refusal, another one may follow."""
+    job, run_id, attempt, reason = failed["job"], failed["run_id"], failed["attempt"], failed["reason"]
+    if failed["outcome"] in ("lost", "refused"):
+        name, outcome = job.removeprefix("default/"), failed["outcome"]
+        logger = logging.getLogger(f"peercron.job.{job}")
+        logger.warning("job %s was %s (run %s, attempt %d): %s", name, outcome, run_id, attempt, reason)
+    else:
+        log_failure(job, run_id, attempt, reason, details=failed["details"])

@@ -21,7 +21,7 @@ from peercron.net.address import beside, is_local, own_address, split_address
 
 if TYPE_CHECKING:
     from peercron.embedded.address_claims import FileLock, Place, Places
-    from peercron.embedded.in_process_jobs import InProcessCalls
+    from peercron.embedded.in_process_calls import InProcessCalls
     from peercron.embedded.unclaimed_voters import StandIns
 
 #: A node's HTTP port is its peer port plus this offset. `peercron node` has the same default.
@@ -181,7 +181,7 @@ class Node:
 
     async def _serve_calls(self) -> None:
         """Let the node run jobs with `in_process = True` in this process."""
-        from peercron.embedded.in_process_jobs import InProcessCalls
+        from peercron.embedded.in_process_calls import InProcessCalls
 
         main: Any = sys.modules["__main__"]
         has_name = main.__spec__ is not None or getattr(main, "__file__", None)

@@ -9,8 +9,8 @@ import io
 import logging
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
-from contextvars import ContextVar
+from contextlib import contextmanager, suppress
+from contextvars import Context, ContextVar
 from typing import Any, Final
 
 #: Receives what the current task or thread prints. None: the task belongs to no run.
@@ -28,10 +28,10 @@ class _Nowhere(io.TextIOBase):
 
 
 class _Stream:
-    """Replaces sys.stdout or sys.stderr. Output that belongs to no run goes to the original stream."""
+    """Replaces sys.stdout or sys.stderr. The original stream gets the output of no run, or with `echo` all output."""
 
-    def __init__(self, original: Any) -> None:
-        self.original = original
+    def __init__(self, original: Any, *, echo: bool) -> None:
+        self.original, self._echo = original, echo
         self._stream: Any = _Nowhere() if original is None else original
 
     def write(self, text: str) -> Any:
@@ -39,7 +39,7 @@ class _Stream:
         if receive is None:
             return self._stream.write(text)
         receive(text)
-        return len(text)
+        return self._stream.write(text) if self._echo else len(text)
 
     def writelines(self, texts: Iterable[str]) -> None:
         for text in texts:
@@ -62,13 +62,30 @@ class _LogHandler(logging.Handler):
                 receive(f"{self.format(record)}\n")
             except Exception:  # noqa: BLE001 - as in the standard handlers, a bad logging call must not end the job
                 self.handleError(record)
+        # Without this handler, the record of an application that has none would go to the handler of last resort.
+        last_resort = logging.lastResort
+        if last_resort is not None and record.levelno >= last_resort.level and not _has_own_handler(record):
+            Context().run(last_resort.handle, record)
+
+
+def _has_own_handler(record: logging.LogRecord) -> bool:
+    """Return whether a record that has reached the root logger has met a handler of the application."""
+    logger: logging.Logger | None = logging.getLogger(record.name)
+    while logger is not None:
+        if any(not isinstance(handler, _LogHandler) for handler in logger.handlers):
+            return True
+        logger = logger.parent
+    return False
 
 
 class RunOutput:
-    """Replaces sys.stdout and sys.stderr while in-process jobs run, and restores them afterwards."""
+    """Replaces sys.stdout and sys.stderr while in-process jobs run, and restores them afterwards.
 
-    def __init__(self) -> None:
-        self._runs = 0
+    `echo`: text that a job prints also goes to the original streams.
+    """
+
+    def __init__(self, *, echo: bool = False) -> None:
+        self._runs, self._echo = 0, echo
         self._handler = _LogHandler()
 
     @contextmanager
@@ -84,13 +101,14 @@ class RunOutput:
         try:
             yield
         finally:
-            _RECEIVER.reset(token)
+            with suppress(ValueError):  # the garbage collector closes an unfinished job in another context
+                _RECEIVER.reset(token)
             self._runs -= 1
             if self._runs == 0:
                 self._end()
 
     def _begin(self) -> None:
-        sys.stdout, sys.stderr = _Stream(sys.stdout), _Stream(sys.stderr)
+        sys.stdout, sys.stderr = _Stream(sys.stdout, echo=self._echo), _Stream(sys.stderr, echo=self._echo)
         logging.getLogger().addHandler(self._handler)
         logger = logging.getLogger(_JOB_LOGGER)
         if logger.level == logging.NOTSET:

@@ -1,7 +1,7 @@
-"""Asks the application of this node to run an attempt of a job with `in_process = True`.
+"""Asks an application of release 0.3.0 to run an attempt of a job with `in_process = True`.
 
-The attempt still has a worker process, which passes on the output, the result and a cancellation. The application
-answers in `embedded.in_process_jobs`.
+Such an application may still run after its files were upgraded, and its node then starts the class processes of this
+release. They pass on the output, the result and a cancellation. Newer nodes name no socket; see `execution.attached`.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from peercron.execution.constants import LINE_BYTES_MAX
 from peercron.execution.guardian_protocol import encode
+from peercron.execution.reasons import NOT_AN_APPLICATION
 
 #: The environment variable through which an application passes the path of its socket to its node.
 VARIABLE: Final = "PEERCRON_APPLICATION"
@@ -50,7 +51,7 @@ async def call_application(path: str, work: dict[str, Any], on_begun: Callable[[
         NoApplication: the application is missing, does not answer, or lacks the job. The job was not started.
     """
     if not path:
-        raise NoApplication("in_process: this node is not part of an application")
+        raise NoApplication(NOT_AN_APPLICATION)
     try:
         reader, writer = await asyncio.open_unix_connection(path, limit=LINE_BYTES_MAX)
     except OSError as error:

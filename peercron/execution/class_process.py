@@ -24,10 +24,9 @@ import time
 import zoneinfo
 from typing import Any, NoReturn
 
-from peercron.errors import ConfigError
 from peercron.execution import linux
-from peercron.execution.constants import IMPORT_BYTES_MAX, TRACEBACK_CHARS_MAX
-from peercron.execution.flow_result_files import encode_result
+from peercron.execution.class_work import result_of
+from peercron.execution.constants import IMPORT_BYTES_MAX
 from peercron.execution.guardian_protocol import encode
 from peercron.jobs import class_loader
 from peercron.jobs.cluster_client import ClusterClient, context_from
@@ -146,12 +145,8 @@ def _import_jobs(module: str) -> dict[str, Any]:
     """
     try:
         return {"document": class_loader.document(module)}
-    except class_loader.JobClassNotFound as error:  # the message says everything: no traceback
-        return {"problem": str(error)}
-    except ConfigError as error:
-        return {"problem": "; ".join(map(str, error.problems))}
     except (Exception, SystemExit) as error:  # noqa: BLE001 - whatever the module raised is why it failed
-        return {"problem": describe_error(error), "traceback": format_traceback(error)[-TRACEBACK_CHARS_MAX:]}
+        return class_loader.import_problem(error)
 
 
 async def _run(job: type[Job], work: dict[str, Any], shepherd: ShepherdSocket) -> int:
@@ -173,8 +168,9 @@ async def _run(job: type[Job], work: dict[str, Any], shepherd: ShepherdSocket) -
         return CANCELLED
     finally:
         await _close(client)
-    if "results" in work and isinstance(returned, dict):
-        _send_result(returned, shepherd)
+    result, dropped = result_of(returned, work)
+    if result or dropped:
+        shepherd.send(result=result, dropped=dropped)
     return 0
 
 
@@ -196,14 +192,6 @@ async def _run_in_application(work: dict[str, Any], shepherd: ShepherdSocket) ->
     if "results" in work:
         shepherd.send(result=end["result"], dropped=end["dropped"])
     return 0
-
-
-def _send_result(returned: dict[Any, Any], shepherd: ShepherdSocket) -> None:
-    """Send what the job returned, for later steps of the flow."""
-    try:
-        shepherd.send(result=encode_result(returned), dropped="")
-    except (TypeError, ValueError, RecursionError) as error:
-        shepherd.send(result="", dropped=str(error))
 
 
 async def _close(client: ClusterClient) -> None:

@@ -3,6 +3,8 @@
 The guardian starts a worker in the same way as the command of a job. A worker that is assigned an attempt gets the
 attempt's timeout and lease, and exits when the attempt ends. If no worker is ready, the attempt waits until a new
 worker has imported its class.
+
+The node of an application keeps no worker ready all the time. It asks for a spare one around slots and runs.
 """
 
 from __future__ import annotations
@@ -13,13 +15,12 @@ import json
 import logging
 import os
 import sys
-from base64 import b64encode
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
-from typing import Any, Final, cast
+from typing import Any, Final, NamedTuple, cast
 
 from peercron.core.model.task_kinds import ClassTask
-from peercron.execution.application_calls import VARIABLE as APPLICATION
+from peercron.execution.class_work import work_of
 from peercron.execution.constants import (
     IMPORT_PAUSE_S,
     IMPORT_S_MAX,
@@ -41,9 +42,23 @@ _PROGRAM = (
     "import json, sys; sys.path[:] = json.loads(sys.argv[1]);"
     " from peercron.execution.class_process import main; main(json.loads(sys.argv[2]))"
 )
+#: Put before _PROGRAM if the worker must import its modules in the directory of the application.
+_CHANGE_DIRECTORY = "import os, sys; os.chdir(sys.argv[3]); "
 _GRACE_S = 10.0
 #: Python jobs get these variables of the node even without --import-env. They only locate code and hold no secrets.
 ALWAYS_IMPORTED: Final = ("DJANGO_SETTINGS_MODULE", "PYTHONPATH")
+
+
+class Interpreter(NamedTuple):
+    """How workers start."""
+
+    python: str
+    search_path: list[str]
+    environment: dict[str, str]
+    #: Empty: the home directory.
+    directory: str = ""
+    #: When the application loaded its code. A worker that was started for another value may have older code.
+    loaded_s: float = 0.0
 
 
 def _search_path() -> list[str]:
@@ -59,13 +74,13 @@ def _search_path() -> list[str]:
     return list(dict.fromkeys([*(os.path.abspath(entry) for entry in sys.path), cwd]))
 
 
-def _import_environment(patterns: Iterable[str], node: Mapping[str, str]) -> dict[str, str]:
+def import_environment(patterns: Iterable[str], node: Mapping[str, str]) -> dict[str, str]:
     """Return the variables of the node whose names match a pattern, and those in ALWAYS_IMPORTED.
 
     Variables that begin with PEERCRON_ hold settings and secrets of the node. So wildcards never match them: such a
     variable is included only if `patterns` has its exact name.
 
-    >>> _import_environment(["SHOP_*", "*_URL"], {"SHOP_ID": "7", "PEERCRON_URL": "x", "HOME": "/", "PYTHONPATH": "/a"})
+    >>> import_environment(["SHOP_*", "*_URL"], {"SHOP_ID": "7", "PEERCRON_URL": "x", "HOME": "/", "PYTHONPATH": "/a"})
     {'SHOP_ID': '7', 'PYTHONPATH': '/a'}
     """
     patterns = {*patterns, *ALWAYS_IMPORTED}
@@ -82,8 +97,14 @@ class ClassProcessPool:
 
     def __init__(self, config: ExecutionConfig, send: Callable[[Any], bool]) -> None:
         self._folder, self._send = config.data_dir, send
-        self._search_path = json.dumps(_search_path())
-        self._environment = _import_environment(config.import_env, os.environ)
+        self._interpreter = Interpreter(
+            sys.executable, _search_path(), import_environment(config.import_env, os.environ)
+        )
+        #: How many workers wait while no spare one is asked for.
+        self._waiting_min = WORKERS_WAITING if config.attached is None else 0
+        #: Ends the spare worker. None: none is asked for.
+        self._spare_timer: asyncio.TimerHandle | None = None
+        self._is_closed = False
         self._ca = str(config.ca.resolve()) if config.ca else ""
         #: Modules that waiting workers import, the most recently used one last.
         self._modules = list(config.modules)
@@ -101,49 +122,61 @@ class ClassProcessPool:
         if worker:
             del self._waiting[worker]
             self._pause_s = WORKER_PAUSE_S_MIN
-        work = {
-            "target": task.target,
-            "deadline_ms": now_ms + spec.timeout_ms if spec.timeout_ms else 0,
-            "params": [list(pair) for pair in spec.params],
-            "checkpoint": spec.checkpoint.decode(),
-            "ca": self._ca,
-            "application": os.environ.get(APPLICATION, ""),
-            # An attempt that is meant to work without the cluster must not hang in a call to it.
-            "waits_for_cluster": not spec.outlives_session,
-        }
-        if spec.payload is not None:
-            work |= {"payload": b64encode(spec.payload).decode(), "payload_type": spec.payload_type}
-        if spec.results is not None:
-            work["results"] = json.loads(spec.results)
+        work = work_of(spec, task, ca=self._ca, now_ms=now_ms)
+        work["application"] = os.environ.get("PEERCRON_APPLICATION", "")
         own = {name for name, *_ in launch["env"]}  # the variables that the job sets itself
-        variables = {name: value for name, value in self._environment.items() if name not in own}
+        variables = {name: value for name, value in self._interpreter.environment.items() if name not in own}
         launch = launch | {"variables": variables | launch["variables"]}
-        return {"do": "assign", "worker": worker, "launch": launch | self._program(json.dumps(work))}
+        return {"do": "assign", "worker": worker, "launch": launch | _program(self._interpreter, json.dumps(work))}
 
     def refill(self) -> None:
-        """Start workers until WORKERS_WAITING are waiting."""
-        while self._modules and self._pause_timer is None and len(self._waiting) < WORKERS_WAITING:
+        """Start workers until enough are waiting."""
+        wanted = self._waiting_min or int(self._spare_timer is not None)
+        while self._modules and self._pause_timer is None and len(self._waiting) < wanted:
             key = f"worker-{next(self._numbers)}"
-            if not self._send({"do": "warm", "launch": self._worker_launch(key, "", self._modules)}):
+            if not self._send({"do": "warm", "launch": _worker_launch(self._interpreter, key, "", self._modules)}):
                 return
             self._waiting[key] = None
 
-    async def scan(self, modules: Sequence[str]) -> list[ImportedModule]:
+    def use(self, interpreter: Interpreter) -> None:
+        """Start further workers in this way, and end the waiting ones that were started in another."""
+        if interpreter != self._interpreter:
+            self._interpreter = interpreter
+            self.end_waiting()
+
+    def keep_spare(self, module: str, seconds: float) -> None:
+        """Keep one worker waiting for at least this long. A new one imports `module` too."""
+        if self._is_closed:
+            return
+        self._remember_module(module)
+        loop = asyncio.get_running_loop()
+        until = loop.time() + seconds
+        if self._spare_timer is not None:
+            until = max(until, self._spare_timer.when())
+            self._spare_timer.cancel()
+        self._spare_timer = loop.call_at(until, self._end_spare)
+        self.refill()
+
+    def _end_spare(self) -> None:
+        self._spare_timer = None
+        self.end_waiting("no job needs it")
+
+    async def scan(self, modules: Sequence[str], interpreter: Interpreter | None = None) -> list[ImportedModule]:
         """Import the modules in a new process, and return what each defines, or why it failed.
 
         Waits until the node has a lease.
         """
         result: dict[str, Any] = {"outcome": "lost"}
         while modules and result["outcome"] == "lost":
-            result = await self._try_scan(modules)
+            result = await self._try_scan(modules, interpreter or self._interpreter)
         if result["outcome"] == "succeeded":
             return [ImportedModule(**each) for each in result["modules"]]
         if len(modules) == 1:
             return [ImportedModule(modules[0], None, result["reason"], result["output_tail"].strip())]
         # One module made the importing process exit or time out. Import each module separately to find out which.
-        return [found for module in modules for found in await self.scan([module])]
+        return [found for module in modules for found in await self.scan([module], interpreter)]
 
-    async def _try_scan(self, modules: Sequence[str]) -> dict[str, Any]:
+    async def _try_scan(self, modules: Sequence[str], interpreter: Interpreter) -> dict[str, Any]:
         """Import the modules in one process, and return its result.
 
         If the process succeeded, the result has the fields of each `ImportedModule` under the key "modules".
@@ -153,7 +186,7 @@ class ClassProcessPool:
         work = json.dumps({"scan": list(modules), "into": str(path)})
         ended = self._scans[key] = asyncio.get_running_loop().create_future()
         try:
-            launch = self._worker_launch(key, work, timeout_s=IMPORT_S_MAX)
+            launch = _worker_launch(interpreter, key, work, timeout_s=IMPORT_S_MAX)
             result: dict[str, Any] = {"outcome": "lost"}
             if self._send({"do": "assign", "worker": "", "launch": launch}):
                 result = await ended
@@ -179,10 +212,10 @@ class ClassProcessPool:
             self._on_worker_died(message)
         return True
 
-    def end_waiting(self) -> None:
+    def end_waiting(self, reason: str = "its modules are imported again") -> None:
         """End the workers that wait. `refill` then starts others, which import the modules again."""
         for key in self._waiting:
-            self._send({"do": "stop", "key": key, "reason": "its modules are imported again"})
+            self._send({"do": "stop", "key": key, "reason": reason})
         self._waiting.clear()
         self._pause_s = WORKER_PAUSE_S_MIN
         if self._pause_timer is not None:
@@ -198,8 +231,10 @@ class ClassProcessPool:
 
     def close(self) -> None:
         self._modules.clear()
-        if self._pause_timer is not None:
-            self._pause_timer.cancel()
+        self._is_closed = True
+        for timer in (self._pause_timer, self._spare_timer):
+            if timer is not None:
+                timer.cancel()
 
     def _on_worker_died(self, message: dict[str, Any]) -> None:
         """Delay the next worker. This one probably died while importing a module, and the next would die there too."""
@@ -220,28 +255,34 @@ class ClassProcessPool:
         self._modules.append(module)
         del self._modules[:-WORKER_MODULES_MAX]
 
-    def _program(self, work: str, modules: Iterable[str] = ()) -> dict[str, Any]:
-        """Return the fields that a launch needs to start a worker."""
-        argv = [sys.executable, "-X", "utf8", "-c", _PROGRAM, self._search_path, json.dumps(list(modules))]
-        return {"argv": argv, "worker": True, "work": work}
 
-    def _worker_launch(self, key: str, work: str, modules: Iterable[str] = (), timeout_s: float = 0) -> Launch:
-        """Return the launch of a worker that belongs to no attempt. Such a worker may outlive the lease of the node."""
-        launch = Launch(
-            key=key,
-            argv=[],
-            shell="",
-            env=[],
-            cwd="",
-            user="",
-            variables=self._environment,
-            timeout_s=timeout_s,
-            grace_s=_GRACE_S,
-            worker=True,
-            work="",
-            keep=True,
-            until=[],
-            held=False,
-            processes=PROCESSES_MAX,
-        )
-        return cast("Launch", launch | self._program(work, modules))
+def _program(interpreter: Interpreter, work: str, modules: Iterable[str] = ()) -> dict[str, Any]:
+    """Return the fields that a launch needs to start a worker."""
+    program = _CHANGE_DIRECTORY + _PROGRAM if interpreter.directory else _PROGRAM
+    arguments = [json.dumps(interpreter.search_path), json.dumps(list(modules)), *filter(None, [interpreter.directory])]
+    argv = [interpreter.python, "-X", "utf8", "-c", program, *arguments]
+    return {"argv": argv, "worker": True, "work": work}
+
+
+def _worker_launch(
+    interpreter: Interpreter, key: str, work: str, modules: Iterable[str] = (), timeout_s: float = 0
+) -> Launch:
+    """Return the launch of a worker that belongs to no attempt. Such a worker may outlive the lease of the node."""
+    launch = Launch(
+        key=key,
+        argv=[],
+        shell="",
+        env=[],
+        cwd="",
+        user="",
+        variables=interpreter.environment,
+        timeout_s=timeout_s,
+        grace_s=_GRACE_S,
+        worker=True,
+        work="",
+        keep=True,
+        until=[],
+        held=False,
+        processes=PROCESSES_MAX,
+    )
+    return cast("Launch", launch | _program(interpreter, work, modules))

@@ -67,14 +67,14 @@ WORKER_MODULES_MAX = 16
 #: maximum, and starts again from the minimum when a worker is used.
 WORKER_PAUSE_S_MIN = 1.0
 WORKER_PAUSE_S_MAX = 60.0
+#: How long an attempt waits for a process of the application to attach. Then the node gives the attempt back.
+ATTACH_WAIT_S = 30.0
 #: Maximum run time of an import process, which imports the modules of --import and lists their jobs.
 IMPORT_S_MAX = 60.0
 #: If an import process gives no result, the next one starts after this pause.
 IMPORT_PAUSE_S = 0.5
 #: Maximum size of the JSON in which an import process returns the jobs of its modules.
 IMPORT_BYTES_MAX = 4 * 1024 * 1024
-#: When a module cannot be imported, at most this many characters from the end of the traceback are kept.
-TRACEBACK_CHARS_MAX = 4_000
 #: Maximum number of messages that the guardian handles before it checks deadlines again.
 MESSAGES_PER_TURN_MAX = 8
 #: Maximum length of the text that says why an attempt ended as it did.

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 import os
-import pwd
 import re
 import shutil
 import tempfile
@@ -102,6 +101,8 @@ class StepResult:
 
 def _give(folder: str, name: str) -> None:
     """Give the folder and its files to the job's user."""
+    import pwd  # applications import this module on every system
+
     user = pwd.getpwuid(int(name)) if name.isdigit() else pwd.getpwnam(name)
     for path in (*[os.path.join(folder, file) for file in os.listdir(folder)], folder):
         os.chown(path, user.pw_uid, user.pw_gid)

@@ -94,6 +94,8 @@ class Launch(TypedDict):
     #: The names in `env` whose values may appear in the output.
     unmasked: NotRequired[list[str]]
     env_file: NotRequired[EnvFile]
+    #: Stands in for the environment of the node: for references, and for the variables that every command gets.
+    environ: NotRequired[dict[str, str]]
 
 
 class Holds(TypedDict):
@@ -156,6 +158,7 @@ _OPTIONAL_TYPES: dict[str, type | tuple[type, ...]] = {
     "attempt": dict,
     "unmasked": list,
     "env_file": dict,
+    "environ": dict,
     "container": dict,
 }
 assert _LAUNCH_TYPES.keys() | _OPTIONAL_TYPES.keys() == Launch.__annotations__.keys()

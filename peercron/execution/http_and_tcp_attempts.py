@@ -12,7 +12,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -97,6 +98,8 @@ class HttpAttempts:
         self._timer: asyncio.TimerHandle | None = None
         #: Time of the timer's next check of the deadlines, on the clock of `lease.now`. Infinite: no timer runs.
         self._check_at = math.inf
+        #: Returns the environment that stands in for that of the node, or None.
+        self.environment: Callable[[], Mapping[str, str] | None] = lambda: None
 
     def launch(self, spec: AttemptSpec, task: HttpTask | TcpTask) -> None:
         key, now = (spec.run_id, spec.token), lease.now()
@@ -201,7 +204,7 @@ class HttpAttempts:
             result = await exchange(task, call.received, has_timeout=math.isfinite(call.ends_at))
             return _Ending(AttemptState.SUCCEEDED if result.ok else AttemptState.FAILED, result.reason)
         if has_secrets(task):
-            task, call.mask = await asyncio.to_thread(with_secrets, task)
+            task, call.mask = await asyncio.to_thread(with_secrets, task, self.environment() or os.environ)
         self._session = self._session or open_session(self._proxy)
         call.proxy_hint = "" if task.direct else self._proxy.hint(task.url)
         response = await send_request(self._session, task, call.spec.env, call.received, call.mask)

@@ -11,6 +11,7 @@ from peercron.config.settings import OUTPUT_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.core.reconciler.attempt_specs import AttemptSpec as AttemptSpec
 from peercron.core.reconciler.attempt_specs import Until as Until
+from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.constants import RUNNING_MAX
 from peercron.net.forward_proxy import ForwardProxy
 
@@ -38,6 +39,8 @@ class ExecutionConfig:
     guardian_outlives_node: bool = True
     #: The forward proxies of HTTP tasks. None: all calls are direct.
     proxy: ForwardProxy | None = None
+    #: The processes of the node's application. None: the node is not part of one.
+    attached: AttachedProcesses | None = None
 
 
 @dataclass(frozen=True, slots=True)

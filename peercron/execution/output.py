@@ -121,6 +121,16 @@ class Output:
             self.error = error.strerror or "input/output error"
 
 
+def read_end(path: os.PathLike[str]) -> tuple[bytes, int]:
+    """Return the end of an output file, and the number of bytes before it. A file that cannot be read is empty."""
+    try:
+        with open(path, "rb") as file:
+            before = file.seek(max(0, os.fstat(file.fileno()).st_size - OUTPUT_END_BYTES_MAX))
+            return file.read(OUTPUT_END_BYTES_MAX), before
+    except OSError:
+        return b"", 0
+
+
 def text_tail(data: bytes, before: int = 0, limit: int = OUTPUT_TAIL_BYTES_MAX) -> str:
     r"""Return the end of an output as text of at most `limit` bytes of UTF-8.
 

@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 
 _LATE_LEASE = reasons.not_started(reasons.NO_LEASE)
 #: The fields of `AttemptSpec` that a guardian keeps for the next node, which may be of the next release.
-_KNOWN_AFTER_ADOPTION = ("run_id", "token", "attempt", "job_key", "slot_ms", "timeout_ms", "kill_grace_ms")
+KNOWN_AFTER_ADOPTION = ("run_id", "token", "attempt", "job_key", "slot_ms", "timeout_ms", "kill_grace_ms")
 
 
 def file_stem(run_id: str, token: int) -> str:
@@ -97,10 +97,14 @@ class CommandAttempts:
         #: Variables for every attempt. PEERCRON_CACERT lets `peercron` and the Python client trust the node's HTTPS
         #: address.
         self._variables = {"PEERCRON_CACERT": str(config.ca.resolve())} if config.ca else {}
+        #: Returns the environment that stands in for that of the node, or None.
+        self.environment: Callable[[], Mapping[str, str] | None] = lambda: None
 
     def launch(self, spec: AttemptSpec, task: CommandTask | ClassTask, lost_after_s: float = 0.0) -> None:
         key = file_stem(spec.run_id, spec.token)
-        launch = _launch_message(key, spec, task, self._variables)
+        launch = launch_message(key, spec, task, self._variables)
+        if (environ := self.environment()) is not None:
+            launch["environ"] = dict(environ)
         if isinstance(task, ClassTask):
             message = self.workers.assign(launch, spec, task, self._clock.wall_ms())
         else:
@@ -236,7 +240,7 @@ class CommandAttempts:
 
     def _adopt(self, holds: dict[str, Any]) -> None:
         """Take over an attempt of an earlier start. Its spec lacks task and variables: it never starts again."""
-        known = {name: holds["attempt"][name] for name in _KNOWN_AFTER_ADOPTION}
+        known = {name: holds["attempt"][name] for name in KNOWN_AFTER_ADOPTION}
         spec = AttemptSpec(**known, task=CommandTask(), env={}, keep_on_disconnect=holds["keep"])
         self._running[holds["key"]] = _RunningAttempt(spec, None, lost_after_s=holds["lost_after_s"], is_adopted=True)
         self._on_adopted(spec, holds["lost_after_s"])
@@ -254,7 +258,7 @@ class CommandAttempts:
         self._on_finished(result)
 
 
-def _launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, variables: Mapping[str, str]) -> Launch:
+def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, variables: Mapping[str, str]) -> Launch:
     """Describe an attempt for the guardian. For a job class, `ClassProcessPool.assign` adds the command line."""
     command = task if isinstance(task, CommandTask) else CommandTask()
     launch = Launch(
@@ -275,7 +279,7 @@ def _launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, 
         processes=spec.processes_max or PROCESSES_MAX,
         memory=task.memory_max_bytes,
         background=command.background is Background.KEEP,
-        attempt={name: getattr(spec, name) for name in _KNOWN_AFTER_ADOPTION},
+        attempt={name: getattr(spec, name) for name in KNOWN_AFTER_ADOPTION},
     )
     add_references(launch, task.env, task.env_file)
     if spec.payload is not None and isinstance(task, CommandTask):

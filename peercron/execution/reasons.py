@@ -9,6 +9,11 @@ from typing import Final
 
 from peercron.execution.constants import PROCESS_NAMES_MAX, REASON_CHARS_MAX
 
+APPLICATION_ENDED: Final = "its process of the application ended"
+APPLICATION_STOPPED: Final = "the application was stopped"
+NO_APPLICATION: Final = "no process of the application is attached to the node"
+#: Do not reword this text. The node looks for it in the reports of class processes, which may be of a newer release.
+NOT_AN_APPLICATION: Final = "in_process: this node is not part of an application"
 DEADLINE_PASSED: Final = "its deadline passed"
 GUARDIAN_DIED: Final = "the guardian of the node died"
 LEASE_ENDED: Final = "the node's lease ended"

@@ -13,18 +13,24 @@ from peercron.clock import Clock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, TcpTask
 from peercron.execution import reasons
+from peercron.execution.attached.application import Application
 from peercron.execution.constants import (
     ENDED_REMEMBERED_MAX,
     OUTPUT_FILES_MAX,
     OUTPUT_PRUNE_EVERY,
 )
 from peercron.execution.http_and_tcp_attempts import HttpAttempts
-from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule
+from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, Executor, ImportedModule
 from peercron.execution.output_retention import prune
 from peercron.execution.process_attempts import CommandAttempts, file_stem
 from peercron.text.decoding import without_surrogates
 
 log = logging.getLogger(__name__)
+
+
+def application_of(executor: Executor) -> Application | None:
+    """Return the parts that serve attached processes, or None if the node is not part of an application."""
+    return executor.application if isinstance(executor, Supervisor) else None
 
 
 class Supervisor:
@@ -62,6 +68,13 @@ class Supervisor:
             config, clock, self._handle_start, self._handle_result, self._handle_prepared, self._handle_adopted
         )
         self._calls = HttpAttempts(clock, self._handle_start, self._handle_result, self._outputs, config.proxy)
+        #: None: the node is not part of an application.
+        self.application: Application | None = None
+        if config.attached is not None:
+            self.application = Application(
+                config, config.attached, clock, self._commands, self._handle_start, self._handle_result
+            )
+            self._commands.environment = self._calls.environment = self.application.environment
         self._running: dict[tuple[str, int], AttemptSpec] = {}
         self._ended: dict[tuple[str, int], None] = {}
         #: Attempts for which `forget` has not been called yet. They may have ended.
@@ -107,6 +120,8 @@ class Supervisor:
         GuardianNotStarted, an OSError, if a process cannot be killed or the guardian does not start.
         """
         await self._commands.guardian.start()
+        for spec in await self.application.attempts.adopt() if self.application else ():
+            self._handle_adopted(spec, 0.0)
         self._prune()
 
     def launch(self, spec: AttemptSpec) -> None:
@@ -139,6 +154,8 @@ class Supervisor:
 
     def _start(self, spec: AttemptSpec) -> None:
         match spec.task:
+            case ClassTask() as task if self.application is not None:
+                self.application.launch(spec, task)
             case CommandTask() | ClassTask() as task:
                 self._commands.launch(spec, task)
             case HttpTask() | TcpTask() as task:
@@ -154,6 +171,8 @@ class Supervisor:
         self._end_held(AttemptState.CANCELLED, reason, [(run_id, token)])
         self._commands.stop(run_id, token, reason)
         self._calls.stop(run_id, token, reason)
+        if self.application is not None:
+            self.application.stop(run_id, token, reason)
 
     def set_lease(self, stop_at_monotonic_s: float, kill_at_monotonic_s: float) -> None:
         """Replace the lease.
@@ -166,6 +185,8 @@ class Supervisor:
         self._report_early_results()
         self._commands.set_lease(stop_at_monotonic_s, kill_at_monotonic_s)
         self._calls.set_lease(stop_at_monotonic_s)
+        if self.application is not None:
+            self.application.attempts.set_lease(stop_at_monotonic_s)
 
     def extend(self, run_id: str, token: int, lost_after_s: float) -> None:
         """Let a running attempt outlive the lease: its TERM and KILL come `lost_after_s` later. Never lowers the value.
@@ -181,6 +202,8 @@ class Supervisor:
         if lost_after_s := self._extended.get((run_id, token)):
             self._commands.extend(run_id, token, lost_after_s)
             self._calls.extend(run_id, token, lost_after_s)
+            if self.application is not None:
+                self.application.attempts.extend(run_id, token, lost_after_s)
 
     def held(self) -> set[tuple[str, int]]:
         """Return (run id, token) of the attempts that run, are being ended, or have a result that is not forgotten.
@@ -192,18 +215,30 @@ class Supervisor:
     def forget(self, run_id: str, token: int) -> None:
         """Drop the result of an attempt, now or when it ends. Call this when the log has ended the attempt."""
         self._unforgotten.discard((run_id, token))
+        self._forget_result(run_id, token)
+
+    def _forget_result(self, run_id: str, token: int) -> None:
         self._commands.forget(run_id, token)
+        if self.application is not None:
+            self.application.attempts.forget(run_id, token)
+
+    def _is_attached(self, key: tuple[str, int]) -> bool:
+        """Return whether the attempt is in a process of the application, where nobody can kill it."""
+        return self.application is not None and key in self.application.attempts
 
     async def end_unextended(self, reason: str) -> None:
         """End the attempts that end with the lease, and wait until they are dead. Call this when the session was lost.
 
-        Processes get TERM first. Those that do not exit get KILL no later than the lease's KILL deadline.
+        Processes get TERM first. Those that do not exit get KILL no later than the lease's KILL deadline. Attempts
+        in attached processes are cancelled, but not waited for: the next session holds them until they end.
         """
         keys = [key for key, spec in self._running.items() if not spec.outlives_session and key not in self._extended]
         self._end_held(AttemptState.LOST, reason, [key for key in self._ready if key not in self._extended])
         self._commands.end_unextended(reason)
         self._calls.end_unextended(reason)
-        await self._wait_until(lambda: self._running.keys().isdisjoint(keys))
+        if self.application is not None:
+            self.application.attempts.end_all(reason, spare_extended=True)
+        await self._wait_until(lambda: all(key not in self._running or self._is_attached(key) for key in keys))
 
     async def kill_all(self, reason: str) -> None:
         """End all attempts that depend on the node's session, also the extended ones, and wait until they are dead.
@@ -214,17 +249,26 @@ class Supervisor:
         self._end_held(AttemptState.LOST, reason, list(self._ready))
         self._commands.end_all(reason)
         self._calls.end_all(reason)
-        await self._wait_until(lambda: all(spec.outlives_session for spec in self._running.values()))
+        if self.application is not None:
+            self.application.attempts.end_all(reason)
+        await self._wait_until(
+            lambda: all(spec.outlives_session or self._is_attached(key) for key, spec in self._running.items())
+        )
 
     def ends_with_node(self) -> bool:
         """Return whether `detach` would end any attempt."""
         return any(
             not self._outlives_node or key not in self._extended or isinstance(spec.task, HttpTask | TcpTask)
             for key, spec in self._running.items()
+            if not self._is_attached(key)
         )
 
     async def detach(self, grace_s: float) -> None:
-        """Like `close`, but leave the extended commands and job classes to their guardians, for the next node."""
+        """Like `close`, but leave the extended commands and job classes to their guardians, for the next node.
+
+        Attempts in attached processes go on too.
+        """
+        await self._leave_application(grace_s, restarts=True)
         if not self._outlives_node:
             await self.close(grace_s)
             return
@@ -248,10 +292,20 @@ class Supervisor:
         self._report_early_results()
         self._commands.end_all(reasons.NODE_STOPPED)
         await self._calls.close()
+        await self._leave_application(grace_s, restarts=False)
         await self._commands.guardian.close(grace_s)
         await self._wait_until(lambda: not self._running)
+        if self.application is not None:
+            await self.application.failures.close()
         if self._pruning is not None:
             await self._pruning
+
+    async def _leave_application(self, grace_s: float, *, restarts: bool) -> None:
+        """Stop following the attempts in attached processes. Those that go on are not reported."""
+        if self.application is not None:
+            self.application.processes.close()
+            for key in await self.application.attempts.close(grace_s, spare=self._running if restarts else ()):
+                del self._running[key]
 
     async def scan(self, *, renew_workers: bool = False) -> list[ImportedModule]:
         """Import the configured modules in a new process, and return what each defines, or why it failed.
@@ -260,7 +314,10 @@ class Supervisor:
         `renew_workers`, the waiting workers are ended first, because they may have imported older code. Running
         attempts are not affected.
         """
-        found = await self._commands.workers.scan(self._modules)
+        if self.application is not None:
+            found = await self.application.modules.scan(again=renew_workers)
+        else:
+            found = await self._commands.workers.scan(self._modules)
         if renew_workers:
             self._commands.workers.end_waiting()
         self._commands.workers.refill()
@@ -329,8 +386,11 @@ class Supervisor:
             log.exception("internal error at the start of run %s, fencing token %d", spec.run_id, spec.token)
 
     def _handle_result(self, result: AttemptResult) -> None:
-        if self._early_results is not None and (result.run_id, result.token) in self._adopted:
+        key = (result.run_id, result.token)
+        if self._early_results is not None and key in self._adopted:
             self._early_results.append(result)
+            return
+        if self.application is not None and self.application.takes_over(self._running[key], result):
             return
         # The reason may quote a job's exception or a server's answer, which can contain invalid Unicode.
         result = replace(result, reason=without_surrogates(result.reason))
@@ -338,11 +398,13 @@ class Supervisor:
 
     def _finish(self, result: AttemptResult) -> None:
         key = (result.run_id, result.token)
-        del self._running[key]
+        spec = self._running.pop(key)
+        if self.application is not None:
+            self.application.finished(spec, result)
         self._ready.pop(key, None)
         self._extended.pop(key, None)
         if key not in self._unforgotten:
-            self._commands.forget(*key)
+            self._forget_result(*key)
         self._ended[key] = None
         if len(self._ended) > ENDED_REMEMBERED_MAX:
             oldest = next(iter(self._ended))

@@ -1,4 +1,4 @@
-"""Finds job classes in the user's modules. This runs the modules' code, so a node does it only in worker processes.
+"""Finds job classes in the user's modules. This runs the modules' code, so a node never does it in its own process.
 
 The definition of a job names its class as "module:Class". `document` returns the jobs of a module as the content of a
 jobs.toml with the owner "import:MODULE".
@@ -9,7 +9,9 @@ from __future__ import annotations
 import importlib
 import inspect
 import re
-from collections.abc import Callable
+import sys
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from datetime import date, datetime, timedelta
 from operator import attrgetter
 from types import ModuleType
@@ -17,13 +19,16 @@ from typing import Any
 
 from peercron.errors import ConfigError, Problem
 from peercron.jobs.django_setup import set_up_django
-from peercron.jobs.job_class import Job, name_of
+from peercron.jobs.job_class import Job, describe_error, name_of
+from peercron.jobs.tracebacks import format_traceback
 from peercron.text.json_conversion import definition_json
 
 #: Keys of jobs.toml that are not copied from the attributes of a class. This module sets some of them itself.
 NOT_ATTRIBUTES = frozenset({"command", "shell", "http", "tcp", "class", "container", "owner", "name", "background"})
 #: The default of `timeout` for jobs that run in the process of an application.
 IN_PROCESS_TIMEOUT = "1m"
+#: When a module cannot be imported, at most this many characters from the end of the traceback are kept.
+TRACEBACK_CHARS_MAX = 4_000
 _OVERLAPS = ("forbid", "allow", "queue_one", "queue_all", "replace")
 _YEAR = re.compile(r"\d{4}")
 #: Keys of jobs.toml that were added after the first release. An older job class may use an attribute of the same name
@@ -101,16 +106,31 @@ def load(target: str) -> type[Job]:
 
 def document(module: str) -> dict[str, Any]:
     """Return the jobs of a module as the content of a jobs.toml. Raises ConfigError with all problems."""
+    return document_of(import_user_module(module), module)
+
+
+def document_of(module: ModuleType, name: str, keys: Iterable[str] = ()) -> dict[str, Any]:
+    """Like `document`, for a loaded module that other processes import as `name`. For `keys`, see `job_keys`."""
     tables: list[dict[str, Any]] = []
     problems: list[Problem] = []
-    for kind in job_classes(import_user_module(module)):
+    for kind in job_classes(module):
         try:
-            tables.append(job_table(kind))
+            table = job_table(kind, keys)
+            tables.append(table | {"class": name + table["class"].removeprefix(module.__name__)})
         except ConfigError as error:
             problems += error.problems
     if problems:
         raise ConfigError(problems)
-    return {"version": 1, "owner": f"import:{module}", "jobs": tables}
+    return {"version": 1, "owner": f"import:{name}", "jobs": tables}
+
+
+def import_problem(error: BaseException) -> dict[str, str]:
+    """Return why the jobs of a module cannot be listed, under the key "problem". Some errors add a "traceback"."""
+    if isinstance(error, JobClassNotFound):  # the message says everything
+        return {"problem": str(error)}
+    if isinstance(error, ConfigError):
+        return {"problem": "; ".join(map(str, error.problems))}
+    return {"problem": describe_error(error), "traceback": format_traceback(error)[-TRACEBACK_CHARS_MAX:]}
 
 
 def job_classes(module: ModuleType) -> list[type[Job]]:
@@ -127,30 +147,42 @@ def job_classes(module: ModuleType) -> list[type[Job]]:
     ]
 
 
-def job_table(kind: type[Job]) -> dict[str, Any]:
+def job_table(kind: type[Job], keys: Iterable[str] = ()) -> dict[str, Any]:
     """Return the job of a class as a table of jobs.toml. Raises ConfigError with all problems."""
     target = f"{kind.__module__}:{kind.__qualname__}"
     problems = []
     try:
-        if load(target) is not kind:
+        if _named(target) is not kind:
             problems.append(Problem(target, "another class has this name: rename one of them"))
     except (JobClassNotFound, TypeError):
         problems.append(Problem(target, "cannot be imported by this name: define it at the top level of its module"))
     try:
-        keys = job_keys(kind)
+        table = job_keys(kind, keys)
     except ConfigError as error:
         problems += error.problems
     if problems:
         raise ConfigError(problems)
-    return keys | {"class": target}
+    return table | {"class": target}
 
 
-def job_keys(kind: type[Job]) -> dict[str, Any]:
-    """Return the attributes of a class that are keys of jobs.toml. Raises ConfigError with all problems."""
-    # Imported here, because attempts do not need it, and start faster without it.
-    from peercron.jobspec.schema import JOB_KEYS
+def _named(target: str) -> object:
+    """Like `load`, but never waits for an import that another thread has begun."""
+    module, _, name = target.partition(":")
+    with suppress(KeyError, AttributeError):
+        return attrgetter(name)(sys.modules[module])
+    return load(target)
 
-    known = [key for key in JOB_KEYS if key not in NOT_ATTRIBUTES]
+
+def job_keys(kind: type[Job], keys: Iterable[str] = ()) -> dict[str, Any]:
+    """Return the attributes of a class that are keys of jobs.toml. Raises ConfigError with all problems.
+
+    An application gets the `keys` from its node, which saves it the memory of their declarations.
+    """
+    if not keys:  # imported here, because attempts do not need it, and start faster without it
+        from peercron.jobspec.schema import JOB_KEYS
+
+        keys = JOB_KEYS
+    known = [key for key in keys if key not in NOT_ATTRIBUTES]
     path = f"{kind.__module__}:{kind.__qualname__}"
     problems = [Problem(path, f"unknown key {name}{hint}") for name, hint in _misspelt_keys(kind, known)]
     if kind.run is Job.run:

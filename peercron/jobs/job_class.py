@@ -5,12 +5,15 @@ from __future__ import annotations
 import asyncio
 import inspect
 import re
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, ClassVar
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
+from peercron.clock import SystemClock
 from peercron.jobs.context import PlainRunContext, RunContext
 
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
+#: These keys take effect only in a process of the job's own.
+_OWN_PROCESS_KEYS: Final = ("memory_max", "processes_max", "env", "cwd", "kill_grace")
 
 
 class Job:
@@ -45,7 +48,14 @@ class Job:
     abstract: ClassVar[bool] = False
     #: True: `run` is called within the application that started the node, so it can use the application's objects. An
     #: `async def run` shares the event loop, so it must not block. The default `timeout` of such a job is one minute.
-    in_process: ClassVar[bool] = False
+    #: False: each run has a process of its own. None: as `Node(in_process=…)` says; see `runs_in_application`.
+    in_process: ClassVar[bool | None] = None
+    #: When the class was defined, in monotonic seconds. A forked process has the value, and the code, of its parent.
+    _defined_s: ClassVar[float] = 0.0
+
+    def __init_subclass__(cls, **keys: Any) -> None:
+        super().__init_subclass__(**keys)
+        cls._defined_s = SystemClock().monotonic()
 
     if TYPE_CHECKING:
         #: A class may have `async def run(self, ctx: RunContext)` or `def run(self, ctx: PlainRunContext)`.
@@ -69,21 +79,37 @@ def name_of(kind: type[Job]) -> str:
     return kind.name or _WORD_BOUNDARY.sub("-", kind.__name__).replace("_", "-").lower()
 
 
-async def perform(kind: type[Job], context: RunContext) -> Any:
+def is_coroutine(run: Callable[..., object]) -> bool:
+    """Return whether a job's `run`, or any decorator around it, is `async def`."""
+    return inspect.iscoroutinefunction(inspect.unwrap(run, stop=inspect.iscoroutinefunction))
+
+
+def runs_in_application(kind: type[Job], *, by_default: bool) -> bool:
+    """Return whether a job runs in the application's process. `by_default`: the node has `in_process=True`.
+
+    A job that does not say gets a process of its own if it needs one. A timeout does, because nobody can kill a thread.
+    """
+    if kind.in_process is not None or not by_default:
+        return kind.in_process is True
+    keys = _OWN_PROCESS_KEYS if is_coroutine(kind.run) else (*_OWN_PROCESS_KEYS, "timeout")
+    has_env_file = isinstance(getattr(kind, "env_file", None), dict)
+    return not has_env_file and all(getattr(kind, key, None) is None for key in keys)
+
+
+async def perform(kind: type[Job], context: RunContext, to_thread: Callable[..., Awaitable[Any]] | None = None) -> Any:
     """Run a job once: a coroutine in this event loop, a plain function in a thread. Returns what `run` returns.
 
     Cancelling this function cancels the coroutine. A thread cannot be cancelled: its `ctx.cancelled` is set, and this
-    function waits until the thread ends.
+    function waits until the thread ends. `to_thread` replaces `asyncio.to_thread`.
     """
     # If a decorator has made the class from a function, `kind()` may call that function. `kind._instance()` always
     # creates an object of the class.
     job: Job = getattr(kind, "_instance", kind)()
-    # Look through the decorators of `run`. It counts as async if the function or any of its wrappers is `async def`.
-    if inspect.iscoroutinefunction(inspect.unwrap(job.run, stop=inspect.iscoroutinefunction)):
+    if is_coroutine(job.run):
         work_of_run: Any = job.run(context)
         return await work_of_run
     plain = PlainRunContext(context, asyncio.get_running_loop())
-    work = asyncio.ensure_future(asyncio.to_thread(_call_to_end, job.run, plain))
+    work = asyncio.ensure_future((to_thread or asyncio.to_thread)(_call_to_end, job.run, plain))
     try:
         returned = await asyncio.shield(work)
     except asyncio.CancelledError:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import traceback
+from types import TracebackType
 from typing import Final
 
 from peercron.jobs.functions import ArgumentError
 
 #: Modules that are left out at the start of a traceback.
-_INTERNAL: Final = ("peercron.", "asyncio.", "importlib", "_frozen_importlib")
+_INTERNAL: Final = ("peercron.", "asyncio.", "concurrent.futures.", "importlib", "_frozen_importlib")
 
 
 def format_traceback(error: BaseException) -> str:
@@ -17,7 +18,12 @@ def format_traceback(error: BaseException) -> str:
     """
     if isinstance(error, ArgumentError):
         return f"{error}\n"
+    return "".join(traceback.format_exception(type(error), error, own_frames(error)))
+
+
+def own_frames(error: BaseException) -> TracebackType | None:
+    """Return the traceback from the first frame of the job's own code on."""
     trace = error.__traceback__
     while trace is not None and trace.tb_frame.f_globals.get("__name__", "").startswith(_INTERNAL):
         trace = trace.tb_next
-    return "".join(traceback.format_exception(type(error), error, trace or error.__traceback__))
+    return trace or error.__traceback__

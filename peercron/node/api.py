@@ -20,7 +20,9 @@ from peercron.core.model.tokens import KnownTokens
 from peercron.core.reasons import words
 from peercron.errors import NoLeader
 from peercron.errors import Refused as RefusedError
+from peercron.execution.supervisor import application_of
 from peercron.net.address import is_loopback, split_address
+from peercron.node.application_jobs import define_declared_jobs, prepare_for_slots
 from peercron.node.history_writer import History
 from peercron.node.jobs_from_modules import JobImports, ModuleResult
 from peercron.node.node import Node
@@ -145,10 +147,21 @@ class NodeApi:
     # Methods about this node alone.
 
     async def import_jobs(self) -> None:
-        """Import the modules of --import, and apply their jobs. Problems are logged and shown in the status."""
-        if self.settings.imports:
-            async with self._importing:
-                await JobImports(self, self._node.supervisor, self._node.import_problems).run()
+        """Import the modules of --import, and apply their jobs. Problems are logged and shown in the status.
+
+        The node of an application does this for the modules that its processes declare, until it is cancelled.
+        """
+        if application := application_of(self._node.supervisor):
+            await asyncio.gather(
+                define_declared_jobs(application, self, self._import_modules),
+                prepare_for_slots(application, self, self._node.clock),
+            )
+        elif self.settings.imports:
+            await self._import_modules()
+
+    async def _import_modules(self) -> None:
+        async with self._importing:
+            await JobImports(self, self._node.supervisor, self._node.import_problems).run()
 
     async def reload_modules(self) -> list[ModuleResult]:
         async with self._importing:

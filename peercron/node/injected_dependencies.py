@@ -15,6 +15,7 @@ from peercron.consensus.journal import TAIL_ENTRIES_MAX
 from peercron.consensus.snapshotter import SNAPSHOT_JOURNAL_BYTES
 from peercron.consensus.transport import Listener, PeerAdmission, Transport
 from peercron.execution import guardian_unit
+from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, Executor
 from peercron.execution.supervisor import Supervisor
@@ -59,6 +60,7 @@ class NodeDependencies:
         clock: monotonic and wall time.
         rng: randomness for timeouts.
         certificates: for TLS between members. None: no TLS.
+        attached: the processes of the node's application. None: the node is not part of one.
     """
 
     #: How large the newest segment of the journal must be before a snapshot is taken; see `Snapshotter`.
@@ -73,8 +75,9 @@ class NodeDependencies:
         clock: Clock | None = None,
         rng: random.Random | None = None,
         certificates: NodeCertificates | None = None,
+        attached: AttachedProcesses | None = None,
     ) -> None:
-        self.settings = settings
+        self.settings, self._attached = settings, attached
         self.clock: Final = clock or SystemClock()
         self.rng: Final = rng or random.Random()
         self._certificates = certificates
@@ -139,6 +142,7 @@ class NodeDependencies:
             guardian_socket=settings.guardian_socket,
             guardian_outlives_node=not settings.has_parent,
             proxy=settings.proxy,
+            attached=self._attached,
         )
         return Supervisor(guardian_unit.checked(config), self.clock, on_started, on_finished)
 

@@ -22,6 +22,7 @@ from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.tokens import KnownTokens
 from peercron.errors import DataDirError, ProposalError, TooOld
 from peercron.execution.interfaces import AttemptResult
+from peercron.execution.supervisor import application_of
 from peercron.net.address import split_address
 from peercron.node import leader_requests, module_import_problems
 from peercron.node.change_waiters import StateWaiters
@@ -283,6 +284,8 @@ class Node:
         """
         expelled = bool(self.membership.own.expelled)
         self._reconciler.stopping = self.slices.stopping = True
+        if application := application_of(self.supervisor):
+            application.processes.close()
         await self.workers.stop_serving()
         if expelled:
             self._proposer.give_up()

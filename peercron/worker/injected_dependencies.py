@@ -11,6 +11,7 @@ from typing import Final
 from peercron.clock import Clock, SystemClock
 from peercron.config.worker_settings import WorkerSettings
 from peercron.execution import guardian_unit
+from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, Executor
 from peercron.execution.supervisor import Supervisor
@@ -26,12 +27,20 @@ OnFinished = Callable[[AttemptResult], None]
 
 
 class WorkerDependencies:
-    """The real dependencies of a worker on this machine. `rng` chooses waits and the order of voters."""
+    """The real dependencies of a worker on this machine. `rng` chooses waits and the order of voters.
+
+    `attached` has the processes of the worker's application, if it is part of one.
+    """
 
     def __init__(
-        self, settings: WorkerSettings, *, clock: Clock | None = None, rng: random.Random | None = None
+        self,
+        settings: WorkerSettings,
+        *,
+        clock: Clock | None = None,
+        rng: random.Random | None = None,
+        attached: AttachedProcesses | None = None,
     ) -> None:
-        self.settings = settings
+        self.settings, self._attached = settings, attached
         self.clock: Final = clock or SystemClock()
         self.rng: Final = rng or random.Random()
 
@@ -64,5 +73,6 @@ class WorkerDependencies:
             guardian_socket=settings.guardian_socket,
             guardian_outlives_node=not settings.has_parent and not settings.ephemeral,
             proxy=settings.proxy,
+            attached=self._attached,
         )
         return Supervisor(guardian_unit.checked(config), self.clock, on_started, on_finished)

@@ -14,6 +14,7 @@ from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
 from peercron.errors import ConfigError, PeercronError, Problem, ProposalError
 from peercron.execution.interfaces import AttemptResult
+from peercron.execution.supervisor import application_of
 from peercron.reconciler.reconciler import Reconciler
 from peercron.version import __version__
 from peercron.wire import worker_messages as wire
@@ -137,6 +138,8 @@ class Worker:
         """
         restart = restart and self.error is None and not self.settings.ephemeral
         self._reconciler.stopping = True
+        if application := application_of(self.supervisor):
+            application.processes.close()
         self._tasks.append(asyncio.create_task(self._keep_marked()))
         await self._wait(lambda: self._assignments.is_stopping or not self.session.may_be_open, MARK_S)
         if restart:

@@ -19,8 +19,8 @@ import pytest
 
 from peercron.clock import SystemClock
 from peercron.core.model.runs import AttemptState
-from peercron.embedded import in_process_jobs as application_jobs
-from peercron.embedded.in_process_jobs import InProcessCalls
+from peercron.embedded import in_process_calls as application_jobs
+from peercron.embedded.in_process_calls import InProcessCalls
 from peercron.embedded.run_output import RunOutput, _LogHandler
 from peercron.execution.application_calls import NOT_CANCELLED, VARIABLE
 from peercron.execution.constants import LINE_BYTES_MAX

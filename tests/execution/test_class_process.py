@@ -25,6 +25,7 @@ import pytest
 from peercron.errors import ConfigError, Problem
 from peercron.execution import application_calls, class_process, linux
 from peercron.execution.application_calls import NoApplication
+from peercron.execution.class_work import result_of
 from peercron.jobs import class_loader
 from tests.manual_time_loop import ManualTimeLoop, run_in_manual_time
 
@@ -75,11 +76,8 @@ def test_the_application_determines_how_its_job_ended(
 
 
 def test_a_result_that_is_not_json_is_dropped() -> None:
-    shepherd: Any = FakeSocket()
-    class_process._send_result({"rows": 5}, shepherd)
-    class_process._send_result({"rows": {1}}, shepherd)
-    dropped = {"result": "", "dropped": "Object of type set is not JSON serializable"}
-    assert shepherd.messages == [{"result": '{"rows":5}', "dropped": ""}, dropped]
+    assert result_of({"rows": 5}, {"results": {}}) == ('{"rows":5}', "")
+    assert result_of({"rows": {1}}, {"results": {}}) == ("", "Object of type set is not JSON serializable")
 
 
 @pytest.mark.parametrize(

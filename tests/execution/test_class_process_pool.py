@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from peercron.core.model.task_kinds import ClassTask
-from peercron.execution.class_process_pool import ClassProcessPool, _import_environment, _search_path
+from peercron.execution.class_process_pool import ClassProcessPool, _search_path, import_environment
 from peercron.execution.constants import (
     IMPORT_PAUSE_S,
     IMPORT_S_MAX,
@@ -322,7 +322,7 @@ def test_a_wildcard_does_not_pass_on_the_settings_of_the_node(patterns: tuple[st
     node = dict.fromkeys(
         ("SHOP_ID", "HOME", "PEERCRON_URL", "PEERCRON_TOKEN", "PYTHONPATH", "DJANGO_SETTINGS_MODULE"), ""
     )
-    assert _import_environment(patterns, node).keys() == {"PYTHONPATH", "DJANGO_SETTINGS_MODULE", *more}
+    assert import_environment(patterns, node).keys() == {"PYTHONPATH", "DJANGO_SETTINGS_MODULE", *more}
 
 
 def test_workers_search_modules_where_the_node_does(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -49,7 +49,7 @@ LIMITS: dict[ModuleType, dict[str, object]] = {
         "IMPORT_S_MAX": 60.0,
         "IMPORT_PAUSE_S": 0.5,
         "IMPORT_BYTES_MAX": 4 * MIB,
-        "TRACEBACK_CHARS_MAX": 4_000,
+        "ATTACH_WAIT_S": 30.0,
         "MESSAGES_PER_TURN_MAX": 8,
         "REASON_CHARS_MAX": 500,
         "OUTPUT_FILE_BYTES_MAX": MIB,

@@ -1,103 +1,112 @@
-"""The node's end of the connections to attached processes. `embedded.attachment` is the other end.
-
-A message is one JSON object on a line. Its key "is" names its kind, and both ends ignore kinds that they do not know.
-"""
+"""The application processes that are attached to a node, and the choice among them."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass, field
-from typing import Any, Final, Protocol, TypedDict
+from typing import Any
+
+from peercron.execution.attached.declarations import Declaration, is_outdated
 
 Message = dict[str, Any]
-#: A process is disconnected if it sends more messages than this while the node is still starting.
-EARLY_MESSAGES_MAX: Final = 10_000
 
 
-class Hello(TypedDict):
-    """The description of a process, with which it begins each connection."""
-
-    #: The release of peercron in this process.
-    version: str
-    #: When the process first tried to attach, on the monotonic clock of the host.
-    began_ns: int
-    #: True: a server has started this process, and may start another in its place.
-    is_server_worker: bool
-    #: The interpreter, the absolute entries of `sys.path`, the environment and the working directory.
-    executable: str
-    path: list[str]
-    environ: dict[str, str]
-    cwd: str
-    #: The name by which other processes can import this program's `__main__`, or "" if they cannot.
-    main: str
-    #: The modules of the argument `jobs` of `Node`, and its argument `in_process`.
-    modules: list[str]
-    in_process: bool
-
-
-@dataclass(eq=False, slots=True)
 class AttachedProcess:
-    """One connection of a process. A process that connects again gets a new object."""
+    """One connection of an application process. `send` neither blocks nor raises."""
 
-    #: The id that the kernel reports for the other end of the socket.
-    pid: int
-    hello: Hello
-    #: Sends a message without blocking. Does nothing once the connection is closed.
-    send: Callable[[Message], None]
-    early_messages: list[Message] = field(default_factory=list)
+    #: Exists once the process is in `AttachedProcesses.declared`.
+    declaration: Declaration
 
+    def __init__(self, registry: AttachedProcesses, pid: int, send: Callable[[Message], None]) -> None:
+        self._registry, self.pid, self.send = registry, pid, send
+        self.is_connected = True
+        self.is_leaving = False
+        #: Keys of the attempts that the process held when it connected, until the supervisor has taken them.
+        self.held: frozenset[str] = frozenset()
 
-class Listener(Protocol):
-    """Runs jobs in attached processes. The methods are called in the node's event loop."""
+    def receive(self, message: Message) -> None:
+        """Handle a message of the process."""
+        if message["is"] == "declare":
+            self.declaration, self.held = message["declaration"], frozenset(message["held"])
+            self.is_leaving = message["is_leaving"]
+            self._registry.add(self)
+        elif message["is"] == "leaving":
+            self.is_leaving = True
+            self._registry.notify()
+        else:
+            for listener in self._registry.on_message:
+                listener(self, message)
 
-    def attached(self, process: AttachedProcess) -> None: ...
-
-    def received(self, process: AttachedProcess, message: Message) -> None: ...
-
-    def detached(self, process: AttachedProcess) -> None:
-        """The connection is closed. The process itself may still run."""
+    def disconnected(self) -> None:
+        """Note that the connection has closed. The attempts of the process may go on."""
+        self.is_connected = False
+        self._registry.remove(self)
 
 
 class AttachedProcesses:
-    """The processes that are attached now. They can attach before the rest of the node has started."""
+    """All attached processes of a node."""
 
     def __init__(self) -> None:
-        #: In the order in which they connected.
-        self.all: list[AttachedProcess] = []
-        #: The hello of the newest attached process. If none is attached, that of the last one. None: none has come yet.
-        self.newest: Hello | None = None
-        self._listener: Listener | None = None
+        #: The connected processes that have declared their jobs, the one with the newest code last.
+        self.declared: list[AttachedProcess] = []
+        #: True: the node stops, so an attempt does not wait for a process to attach.
+        self.is_closed = False
+        self.on_message: list[Callable[[AttachedProcess, Message], None]] = []
+        #: Called when a process has declared its jobs, begins to leave, or is gone.
+        self.on_change: list[Callable[[], None]] = []
+        self._changed = asyncio.Event()
 
-    def listen(self, listener: Listener) -> None:
-        """Set the listener, and tell it of the processes that are attached already, and of their messages."""
-        self._listener = listener
-        for process in list(self.all):
-            listener.attached(process)
-            early, process.early_messages = process.early_messages, []
-            for message in early:
-                listener.received(process, message)
+    def attach(self, pid: int, send: Callable[[Message], None]) -> AttachedProcess:
+        return AttachedProcess(self, pid, send)
 
     def add(self, process: AttachedProcess) -> None:
-        self.all.append(process)
-        self._find_newest()
-        if self._listener is not None:
-            self._listener.attached(process)
-
-    def receive(self, process: AttachedProcess, message: Message) -> None:
-        """Pass a message on. Raises ValueError if too many wait for the listener."""
-        if self._listener is not None:
-            self._listener.received(process, message)
-        elif len(process.early_messages) < EARLY_MESSAGES_MAX:
-            process.early_messages.append(message)
-        else:
-            raise ValueError(f"it sent more than {EARLY_MESSAGES_MAX} messages before the node had started")
+        others = [each for each in self.declared if each is not process]
+        self.declared = sorted([*others, process], key=lambda each: each.declaration["loaded_s"])
+        self.notify()
 
     def remove(self, process: AttachedProcess) -> None:
-        self.all.remove(process)
-        self._find_newest()
-        if self._listener is not None:
-            self._listener.detached(process)
+        self.declared = [each for each in self.declared if each is not process]
+        self.notify()
 
-    def _find_newest(self) -> None:
-        hellos = (process.hello for process in self.all)
-        self.newest = max(hellos, key=lambda hello: hello["began_ns"], default=self.newest)
+    def close(self) -> None:
+        self.is_closed = True
+        self.notify()
+
+    def notify(self) -> None:
+        self._changed.set()
+        self._changed = asyncio.Event()
+        for listener in self.on_change:
+            listener()
+
+    async def changed(self) -> None:
+        """Wait for the next change of the processes."""
+        await self._changed.wait()
+
+    @property
+    def serving(self) -> list[AttachedProcess]:
+        """The processes that take attempts."""
+        return [each for each in self.declared if not each.is_leaving]
+
+    @property
+    def modules(self) -> list[str]:
+        return list(dict.fromkeys(module for each in self.declared for module in each.declaration["modules"]))
+
+    def newest(self, module: str = "") -> AttachedProcess | None:
+        """Return the process with the newest code among those that declare the module, or else among all.
+
+        A process that leaves counts only if no other does.
+        """
+        declaring = [each for each in self.declared if _declares(each.declaration, module)] or self.declared
+        candidates = [each for each in declaring if not each.is_leaving] or declaring
+        return candidates[-1] if candidates else None
+
+    def current(self, module: str) -> list[AttachedProcess]:
+        """Return the serving processes that have the code and the environment of `newest(module)`."""
+        if (newest := self.newest(module)) is None:
+            return []
+        return [each for each in self.serving if not is_outdated(each.declaration, newest.declaration)]
+
+
+def _declares(declaration: Declaration, module: str) -> bool:
+    """Return whether the process declares this module, or a package that contains it."""
+    return any(f"{module}.".startswith(f"{each}.") for each in declaration["modules"])

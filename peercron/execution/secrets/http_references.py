@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import os
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from urllib.parse import unquote
@@ -21,14 +22,14 @@ def has_secrets(task: HttpTask) -> bool:
     return bool(task.url_reference or task.header_references) or "@" in task.url
 
 
-def with_secrets(task: HttpTask) -> tuple[HttpTask, Mask]:
+def with_secrets(task: HttpTask, environ: Mapping[str, str] = os.environ) -> tuple[HttpTask, Mask]:
     """Return the task with the values of its references, and the mask for its output. It reads files.
 
     The task keeps `header_references`, which say that these headers are private. Raises Unresolved.
     """
     url, secrets = task.url, []
     if (reference := task.url_reference) is not None:
-        url = resolve_reference("http.url", reference)
+        url = resolve_reference("http.url", reference, environ)
         parts = list(_parts(_parsed(url, reference)))
         secrets += [url.removeprefix(reference.prefix), url, *parts] if reference.mask else []
     else:
@@ -38,7 +39,7 @@ def with_secrets(task: HttpTask) -> tuple[HttpTask, Mask]:
     headers = [(name, value) for name, value in task.headers if name.lower() not in private]
     for header in task.header_references:
         name, reference = header.name, header.reference
-        headers.append((name, value := resolve_reference(f"http.headers.{name}", reference)))
+        headers.append((name, value := resolve_reference(f"http.headers.{name}", reference, environ)))
         secrets += [value.removeprefix(reference.prefix)] if reference.mask else []
     return replace(task, url=url, headers=tuple(headers)), Mask(secrets)
 

@@ -218,7 +218,7 @@ class Shepherd:
     def _read_references(self) -> bool:
         """Read the job's secrets, and mask them from now on. Returns False if the attempt fails for lack of one."""
         try:
-            self._mask = read_references(self._launch, os.environ)
+            self._mask = read_references(self._launch, self._launch.get("environ", os.environ))
         except Unresolved as error:
             self._failure = (str(error)[:REASON_CHARS_MAX], NOT_STARTED)
             return False

@@ -1,0 +1,179 @@
+"""Runs jobs in this process: coroutines in the event loop, plain functions in threads.
+
+This module knows no node and no socket, and works on every system:
+
+    run = JobRunner().start(kind, context, write=output.append)
+    run.cancel("timed out after 60 s", is_failure=True)
+    ending = await run.task
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import logging
+import sys
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
+
+from peercron.embedded.loop_watch import Watched
+from peercron.embedded.run_output import RunOutput
+from peercron.jobs.context import RunContext
+from peercron.jobs.job_class import Job, describe_error, perform
+from peercron.jobs.tracebacks import format_traceback, own_frames
+
+#: If a cancelled job has not ended after this time, the application's log and the run's output say so.
+CANCEL_S: Final = 1.0
+NOT_CANCELLED: Final = "the job has not ended yet: it blocks the application's event loop, or ignores its cancellation"
+
+log = logging.getLogger(__name__)
+
+
+class Ending(NamedTuple):
+    """How the function of a job has ended."""
+
+    returned: object = None
+    #: Why it has failed. Empty: it has succeeded, or its cancellation has ended it.
+    reason: str = ""
+    #: The exit code that a process of its own would have had.
+    exit_code: int | None = 0
+    #: True: `JobRun.cancel` was called before the end.
+    was_cancelled: bool = False
+    #: True: the application's log has the failure.
+    is_logged: bool = False
+
+
+class JobRunner:
+    """Starts jobs. `echo`: text that a job prints also goes to the application's own streams."""
+
+    def __init__(self, *, echo: bool = True) -> None:
+        self._output = RunOutput(echo=echo)
+
+    def start(
+        self, kind: type[Job], context: RunContext, write: Callable[[str], None], success_codes: tuple[int, ...] = ()
+    ) -> JobRun:
+        """Start a job in the running event loop. `write` gets its output, in any thread."""
+        return JobRun(kind, context, write, self._output, success_codes)
+
+
+class JobRun:
+    """One attempt of a job. `task` ends when the job's function has ended, and returns how."""
+
+    def __init__(
+        self,
+        kind: type[Job],
+        context: RunContext,
+        write: Callable[[str], None],
+        output: RunOutput,
+        success_codes: tuple[int, ...],
+    ) -> None:
+        self._context, self._write, self._success_codes = context, write, success_codes
+        self._has_begun = False
+        #: Why the attempt was cancelled, if that is a failure.
+        self._failure = ""
+        self._thread: Future[Any] | None = None
+        self.task: asyncio.Task[Ending] = asyncio.create_task(self._run(kind, output), name=context.job)
+
+    def cancel(self, reason: str, *, is_failure: bool = False) -> None:
+        """Set `ctx.cancelled`, and cancel a coroutine. With `is_failure`, the end is logged as a failure."""
+        if self._context.cancelled.is_set() or self.task.done():
+            return
+        self._failure = reason if is_failure else ""
+        self._context.cancel()
+        if self._has_begun:
+            self.task.cancel()
+        timer = asyncio.get_running_loop().call_later(CANCEL_S, self._warn_not_cancelled, reason)
+        self.task.add_done_callback(lambda _: timer.cancel())
+
+    def call_when_over(self, callback: Callable[[], None]) -> None:
+        """Call back when the function has ended. For a thread, this works even after the event loop has closed."""
+        (self._thread or self.task).add_done_callback(lambda _: callback())
+
+    async def _run(self, kind: type[Job], output: RunOutput) -> Ending:
+        self._has_begun, is_cancelled = True, self._context.cancelled.is_set
+        if is_cancelled():
+            return Ending(exit_code=None, was_cancelled=True)
+        try:
+            with output.sent_to(self._write):
+                returned = await Watched(perform(kind, self._context, self._call_in_thread), self._warn_blocked)
+        except GeneratorExit:  # the event loop has closed
+            raise
+        except BaseException as error:
+            if isinstance(error, KeyboardInterrupt):  # it is meant for the application
+                raise
+            return self._ending_after(error)
+        if self._failure:
+            self._log_failure(self._failure, None)
+        return Ending(returned, was_cancelled=is_cancelled(), is_logged=bool(self._failure))
+
+    def _ending_after(self, error: BaseException) -> Ending:
+        was_cancelled = self._context.cancelled.is_set()
+        if isinstance(error, asyncio.CancelledError) and was_cancelled:
+            if self._failure:  # the traceback shows where a coroutine has waited
+                self._log_failure(self._failure, error if self._thread is None else None)
+            return Ending(exit_code=None, was_cancelled=True, is_logged=bool(self._failure))
+        exit_code = 1
+        if isinstance(error, SystemExit) and (error.code is None or isinstance(error.code, int)):
+            exit_code = error.code or 0
+            if exit_code == 0 or exit_code in self._success_codes:
+                return Ending(exit_code=exit_code, was_cancelled=was_cancelled)
+        self._write(format_traceback(error))
+        self._log_failure(self._failure or describe_error(error), error)
+        return Ending(None, describe_error(error), exit_code, was_cancelled, is_logged=True)
+
+    def _log_failure(self, reason: str, error: BaseException | None) -> None:
+        facts = self._context.facts
+        exc_info = None if error is None else (type(error), error, own_frames(error))
+        log_failure(facts.job, facts.run_id, facts.attempt, reason, exc_info=exc_info)
+
+    async def _call_in_thread(self, function: Callable[..., Any], *arguments: Any) -> Any:
+        """Call a function in a new daemon thread.
+
+        The threads of `asyncio.to_thread` are few, the application needs them, and its exit would wait for them.
+        """
+        outcome: Future[Any] = Future()
+        outcome.set_running_or_notify_cancel()
+
+        def call() -> None:
+            try:
+                try:
+                    returned = function(*arguments)
+                finally:
+                    _close_django_connections()
+            except BaseException as error:  # noqa: BLE001 - the task of the run raises it again
+                outcome.set_exception(error)
+            else:
+                outcome.set_result(returned)
+
+        name = f"peercron {self._context.job}"
+        threading.Thread(target=contextvars.copy_context().run, args=(call,), name=name, daemon=True).start()
+        self._thread = outcome
+        return await asyncio.wrap_future(outcome)
+
+    def _warn_blocked(self, blocked_ms: int) -> None:
+        advice = "use await for slow calls, make it a plain function, or set in_process=False"
+        log.warning("%s blocked the event loop for %d ms; %s", self._context.job, blocked_ms, advice)
+
+    def _warn_not_cancelled(self, reason: str) -> None:
+        self._write(f"{NOT_CANCELLED}\n")
+        advice = "its run lasts until it returns; let it check ctx.cancelled, or set in_process=False"
+        log.warning("%s goes on in this process although it was cancelled (%s): %s", self._context.job, reason, advice)
+
+
+def log_failure(job: str, run_id: str, attempt: int, reason: str, *, details: str = "", exc_info: Any = None) -> None:
+    """Log a failed attempt. The message is a constant for each job, so that error trackers group its failures."""
+    logging.getLogger(f"peercron.job.{job}").error(
+        "job %s failed (run %s, attempt %d): %s%s",
+        *(job.removeprefix("default/"), run_id, attempt, reason, f"\n{details.rstrip()}" if details.strip() else ""),
+        exc_info=exc_info,
+    )
+
+
+def _close_django_connections() -> None:
+    """Close the database connections that Django has opened for this thread."""
+    if (database := sys.modules.get("django.db")) is not None:
+        with suppress(Exception):  # the job has ended: an error here must not change its outcome
+            database.connections.close_all()

@@ -1,0 +1,359 @@
+"""Attempts that run in attached processes.
+
+The node cannot kill such an attempt. It asks the process to cancel the job, and reports the end only when the function
+has returned or the process has exited. A closed connection ends nothing; see `records`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from peercron.clock import Clock
+from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import ClassTask
+from peercron.core.names import RESULTS_MISSING
+from peercron.execution import lease, reasons
+from peercron.execution.attached import records
+from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses, Message
+from peercron.execution.class_work import work_of
+from peercron.execution.constants import ATTACH_WAIT_S, REASON_CHARS_MAX, WAIT_S_MAX
+from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig
+from peercron.execution.output import read_end, text_tail
+from peercron.execution.process_attempts import KNOWN_AFTER_ADOPTION, file_stem, launch_message
+
+#: How often the node checks the record of an attempt whose process has no connection.
+RECORD_CHECK_S: Final = 0.05
+#: For each process, the node remembers this many runs of which it had a shard.
+SHARED_RUNS_MAX: Final = 64
+
+log = logging.getLogger(__name__)
+
+
+class _ForcedEnd(NamedTuple):
+    outcome: AttemptState
+    reason: str
+    deadline_passed: bool = False
+
+
+@dataclass(slots=True)
+class _Attempt:
+    spec: AttemptSpec
+    key: str
+    #: End of the job's timeout, and the attempt's own deadline. Both are on the clock of `lease.now`.
+    timeout_at: float = math.inf
+    deadline_at: float = math.inf
+    lost_after_s: float = 0.0
+    #: None: no process has got the attempt yet, or that of an adopted attempt has not connected yet.
+    process: AttachedProcess | None = None
+    #: True: this node or an earlier one has sent the attempt to a process.
+    was_sent: bool = False
+    started_ms: int | None = None
+    forced_end: _ForcedEnd | None = None
+    #: The process's message `ended`.
+    ended: Message | None = None
+    #: Set when the task that follows the attempt must look at it again.
+    changed: asyncio.Event = field(default_factory=asyncio.Event)
+
+    async def wait(self, seconds: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self.changed.wait()
+        self.changed.clear()
+
+
+class AttachedAttempts:
+    """Gives attempts to attached processes, and follows them to their ends. The callbacks must not raise.
+
+    `on_finished` also gets whether the application has logged the outcome itself. `on_own_process` takes over an
+    attempt that has turned out to need a class process, with its `lost_after_s`.
+    """
+
+    def __init__(
+        self,
+        config: ExecutionConfig,
+        processes: AttachedProcesses,
+        clock: Clock,
+        on_started: Callable[[AttemptSpec, int], None],
+        on_finished: Callable[[AttemptResult, bool], None],
+        on_own_process: Callable[[AttemptSpec, float], None],
+    ) -> None:
+        self._processes, self._clock = processes, clock
+        self._on_started, self._on_finished, self._on_own_process = on_started, on_finished, on_own_process
+        self._records, self._outputs = (config.data_dir.absolute() / name for name in ("attached", "output"))
+        self._ca = str(config.ca.resolve()) if config.ca else ""
+        self._attempts: dict[str, _Attempt] = {}
+        #: Keys of ended attempts whose result a process keeps -> that process.
+        self._kept: dict[str, AttachedProcess] = {}
+        #: For each process: the runs of which it had a shard. The process that has waited longest for work is first.
+        self._shared_runs: dict[AttachedProcess, list[str]] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+        #: When the node's lease ends, on the clock of `lease.now`.
+        self._stop_at = -math.inf
+        self._has_adopted = False
+        processes.on_change.append(self._handle_change)
+        processes.on_message.append(self._handle_message)
+
+    def __contains__(self, key: tuple[str, int]) -> bool:
+        return file_stem(*key) in self._attempts
+
+    async def adopt(self) -> list[AttemptSpec]:
+        """Take over the attempts that processes hold from an earlier node, and return them. Raises OSError."""
+        for key, record in (await asyncio.to_thread(records.held_records, self._records)).items():
+            spec = AttemptSpec(**record["spec"], task=ClassTask(record["target"]), env={})
+            self._follow(_Attempt(spec, key, record["timeout_at"], record["deadline_at"], was_sent=True))
+        # Adopted attempts get time for the first lease. The reconciler starts no others before it.
+        self._stop_at = lease.now() + ATTACH_WAIT_S if self._attempts else -math.inf
+        self._has_adopted = True
+        self._handle_change()
+        return [attempt.spec for attempt in self._attempts.values()]
+
+    def needs_own_process(self, spec: AttemptSpec, task: ClassTask) -> bool:
+        """Return whether the attempt must run in a class process. False also while no process is attached."""
+        if (newest := self._processes.newest(task.target.partition(":")[0])) is None:
+            return False
+        if (job := newest.declaration["jobs"].get(task.target)) is None:
+            return True
+        # The definition in the cluster may have keys that the code lacks.
+        has_keys = task.env or task.env_file or task.cwd or task.memory_max_bytes or spec.processes_max
+        return not job["insists"] and bool(has_keys or (job["is_plain"] and spec.timeout_ms))
+
+    def launch(self, spec: AttemptSpec, *, insists: bool = False) -> None:
+        """Start an attempt. `insists`: its job sets `in_process = True`, although no process has declared it."""
+        deadline_at = lease.from_monotonic(spec.until.stop_at_s) if spec.until else math.inf
+        self._follow(_Attempt(spec, file_stem(spec.run_id, spec.token), deadline_at=deadline_at), insists=insists)
+
+    def stop(self, run_id: str, token: int, reason: str) -> None:
+        if attempt := self._attempts.get(file_stem(run_id, token)):
+            self._end(attempt, _ForcedEnd(AttemptState.CANCELLED, reason))
+
+    def set_lease(self, stop_at: float) -> None:
+        """Store when the lease ends, in seconds of CLOCK_MONOTONIC."""
+        stop_at = lease.from_monotonic(stop_at)
+        is_earlier, self._stop_at = stop_at < self._stop_at, stop_at
+        for attempt in self._attempts.values() if is_earlier else ():
+            attempt.changed.set()
+
+    def extend(self, run_id: str, token: int, lost_after_s: float) -> None:
+        if attempt := self._attempts.get(file_stem(run_id, token)):
+            attempt.lost_after_s = lost_after_s
+
+    def forget(self, run_id: str, token: int) -> None:
+        if process := self._kept.pop(key := file_stem(run_id, token), None):
+            process.send({"is": "forget", "key": key})
+            asyncio.get_running_loop().run_in_executor(None, records.remove_record, self._records / f"{key}.json")
+
+    def end_all(self, reason: str, *, spare_extended: bool = False) -> None:
+        """Cancel all attempts, except those that may outlive a session."""
+        for attempt in self._attempts.values():
+            if not attempt.spec.outlives_session and not (spare_extended and attempt.lost_after_s):
+                self._end(attempt, _ForcedEnd(AttemptState.LOST, reason))
+
+    async def close(self, grace_s: float, spare: Iterable[tuple[str, int]] = ()) -> list[tuple[str, int]]:
+        """Cancel the attempts that are not in `spare`, and wait up to `grace_s` for them.
+
+        Returns (run id, token) of those that go on. The next node adopts them.
+        """
+        spared = {file_stem(*key) for key in spare}
+        ending = [each for each in self._attempts.values() if each.key not in spared or not each.was_sent]
+        for attempt in ending:
+            self._end(attempt, _ForcedEnd(AttemptState.LOST, reasons.NODE_STOPPED))
+        keys = {attempt.key for attempt in ending}
+        if awaited := [task for task in self._tasks if task.get_name() in keys]:
+            await asyncio.wait(awaited, timeout=grace_s)
+        left = [(attempt.spec.run_id, attempt.spec.token) for attempt in self._attempts.values()]
+        self._attempts.clear()
+        self._has_adopted = False
+        for task in self._tasks:
+            task.cancel()
+        return left
+
+    # Following one attempt.
+
+    def _follow(self, attempt: _Attempt, *, insists: bool = False) -> None:
+        self._attempts[attempt.key] = attempt
+        task = asyncio.get_running_loop().create_task(self._run(attempt, insists=insists), name=attempt.key)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _run(self, attempt: _Attempt, *, insists: bool) -> None:
+        if not attempt.was_sent and not await self._start(attempt, insists=insists):
+            return
+        while attempt.ended is None:
+            is_connected = attempt.process is not None and attempt.process.is_connected
+            if not is_connected and await self._is_dead(attempt):
+                break
+            await attempt.wait(min(self._enforce_deadlines(attempt), WAIT_S_MAX if is_connected else RECORD_CHECK_S))
+        if attempt.ended is None:
+            output = await asyncio.to_thread(read_end, self._outputs / f"{attempt.key}.log")
+            lost = {"outcome": AttemptState.LOST, "reason": reasons.APPLICATION_ENDED}
+            self._finish(attempt, lost | {"output_tail": text_tail(*output), "is_logged": False})
+            return
+        if attempt.process is not None:
+            self._kept[attempt.key] = attempt.process
+        self._finish(attempt, attempt.ended)
+
+    async def _is_dead(self, attempt: _Attempt) -> bool:
+        try:
+            return await asyncio.to_thread(records.remove_unless_locked, self._records / f"{attempt.key}.json")
+        except OSError as error:
+            log.debug("cannot check the record of an attempt: %s", error)
+            return False
+
+    async def _start(self, attempt: _Attempt, *, insists: bool) -> bool:
+        """Send the attempt to a process as soon as there is one. Returns False if the attempt is over here."""
+        spec, task = attempt.spec, attempt.spec.task
+        assert isinstance(task, ClassTask)
+        give_up_at, has_record = lease.now() + ATTACH_WAIT_S, False
+        while True:
+            self._enforce_deadlines(attempt)
+            if attempt.forced_end is not None or (not insists and self.needs_own_process(spec, task)):
+                break
+            if not (candidates := self._candidates(task.target, insists=insists)):
+                if self._processes.is_closed or lease.now() >= give_up_at:
+                    self._end(attempt, _ForcedEnd(AttemptState.LOST, reasons.NO_APPLICATION))
+                else:
+                    await attempt.wait(WAIT_S_MAX)
+            elif has_record:
+                self._send(attempt, task, self._least_busy(candidates, spec))
+                return True
+            else:  # the processes may change meanwhile, so choose afterwards
+                has_record = await self._write_record(attempt, task)
+        if has_record:
+            await self._is_dead(attempt)
+        if attempt.forced_end is None:
+            del self._attempts[attempt.key]
+            self._on_own_process(spec, attempt.lost_after_s)
+        else:
+            attempt.forced_end = attempt.forced_end._replace(reason=reasons.not_started(attempt.forced_end.reason))
+            self._finish(attempt, {"never_started": True})
+        return False
+
+    async def _write_record(self, attempt: _Attempt, task: ClassTask) -> bool:
+        spec = attempt.spec
+        attempt.timeout_at = lease.now() + spec.timeout_ms / 1_000 if spec.timeout_ms else math.inf
+        record = {
+            "spec": {name: getattr(spec, name) for name in (*KNOWN_AFTER_ADOPTION, "keep_on_disconnect")},
+            "target": task.target,
+            "timeout_at": attempt.timeout_at,
+            "deadline_at": attempt.deadline_at,
+        }
+        try:
+            await asyncio.to_thread(records.write_record, self._records / f"{attempt.key}.json", record)
+        except OSError as error:
+            self._end(attempt, _ForcedEnd(AttemptState.LOST, error.strerror or str(error)))
+        return True
+
+    def _candidates(self, target: str, *, insists: bool) -> list[AttachedProcess]:
+        current = self._processes.current(target.partition(":")[0])
+        return [each for each in current if insists or target in each.declaration["jobs"]]
+
+    def _least_busy(self, candidates: list[AttachedProcess], spec: AttemptSpec) -> AttachedProcess:
+        """Choose a process. The shards of a run go to different ones, and equally busy processes take turns."""
+        parent, is_shard, _ = spec.run_id.rpartition("#")
+        busy = [attempt.process for attempt in self._attempts.values()]
+        turns = {process: turn for turn, process in enumerate(self._shared_runs)}
+
+        def rank(process: AttachedProcess) -> tuple[int, int, int]:
+            return self._shared_runs.get(process, []).count(parent), busy.count(process), turns.get(process, -1)
+
+        chosen = min(candidates, key=rank)
+        runs = self._shared_runs.pop(chosen, [])
+        self._shared_runs[chosen] = [*runs, parent][-SHARED_RUNS_MAX:] if is_shard else runs
+        return chosen
+
+    def _send(self, attempt: _Attempt, task: ClassTask, process: AttachedProcess) -> None:
+        attempt.process, attempt.was_sent = process, True
+        launch = launch_message(attempt.key, attempt.spec, task, {"PEERCRON_CACERT": self._ca} if self._ca else {})
+        process.send(
+            {
+                "is": "run",
+                "key": attempt.key,
+                "launch": launch,
+                "work": work_of(attempt.spec, task, ca=self._ca, now_ms=self._clock.wall_ms()),
+                "record": str(self._records / f"{attempt.key}.json"),
+                "output": str(self._outputs / f"{attempt.key}.log"),
+            }
+        )
+
+    def _enforce_deadlines(self, attempt: _Attempt) -> float:
+        """Cancel the attempt if its time is over. Returns the seconds until its next deadline."""
+        spec, now = attempt.spec, lease.now()
+        has_own_deadline = spec.outlives_session or attempt.deadline_at < math.inf
+        lease_at = math.inf if has_own_deadline else self._stop_at + attempt.lost_after_s
+        if now >= lease_at:
+            self._end(attempt, _ForcedEnd(AttemptState.LOST, reasons.LEASE_ENDED))
+        elif now >= attempt.deadline_at:
+            self._end(attempt, _ForcedEnd(AttemptState.TIMED_OUT, reasons.DEADLINE_PASSED, deadline_passed=True))
+        elif now >= attempt.timeout_at:
+            self._end(attempt, _ForcedEnd(AttemptState.TIMED_OUT, reasons.timed_out(spec.timeout_ms / 1_000)))
+        return math.inf if attempt.forced_end else min(lease_at, attempt.deadline_at, attempt.timeout_at) - now
+
+    def _end(self, attempt: _Attempt, end: _ForcedEnd) -> None:
+        if attempt.forced_end is None and attempt.ended is None:
+            attempt.forced_end = end
+            attempt.changed.set()
+            _send_cancel(attempt)
+
+    def _finish(self, attempt: _Attempt, end: dict[str, Any]) -> None:
+        """Report an attempt. A forced end counts unless the job had ended before its process got the cancellation."""
+        spec, forced = attempt.spec, attempt.forced_end
+        del self._attempts[attempt.key]
+        if forced is None or not end.get("was_cancelled", True):
+            forced = _ForcedEnd(AttemptState(end["outcome"]), end["reason"])
+        missing = spec.env.get(RESULTS_MISSING, "")
+        reason = reasons.with_warning(forced.reason, f"results missing: {missing}" if missing else "")
+        result = AttemptResult(
+            spec.run_id,
+            spec.token,
+            forced.outcome,
+            exit_code=end.get("exit_code"),
+            started_ms=end.get("started_ms", attempt.started_ms),
+            finished_ms=end.get("finished_ms") or self._clock.wall_ms(),
+            reason=reason[:REASON_CHARS_MAX],
+            output_tail=end.get("output_tail", ""),
+            deadline_passed=forced.deadline_passed,
+            never_started=end.get("never_started", False) and forced.outcome is AttemptState.LOST,
+            result=end.get("result", "") if forced.outcome is AttemptState.SUCCEEDED else "",
+        )
+        self._on_finished(result, end.get("is_logged", False))
+
+    # Messages of the processes.
+
+    def _handle_change(self) -> None:
+        """Give reconnected processes their attempts back, and wake the attempts that wait for a process."""
+        self._shared_runs = {each: runs for each, runs in self._shared_runs.items() if each.is_connected}
+        for process in self._processes.declared if self._has_adopted else ():
+            held, process.held = process.held, frozenset()
+            for key in held:
+                if (attempt := self._attempts.get(key)) is not None:
+                    attempt.process = process
+                    process.send({"is": "report", "key": key})
+                    _send_cancel(attempt)
+                elif key in self._kept:
+                    self._kept[key] = process
+                else:
+                    process.send({"is": "forget", "key": key})
+        for attempt in self._attempts.values():
+            attempt.changed.set()
+
+    def _handle_message(self, process: AttachedProcess, message: Message) -> None:
+        attempt = self._attempts.get(message.get("key", ""))
+        if attempt is None or attempt.process is not process:
+            return
+        if message["is"] == "begun" and attempt.started_ms is None:
+            attempt.started_ms = message["started_ms"]
+            self._on_started(attempt.spec, message["started_ms"])
+        elif message["is"] == "ended":
+            attempt.ended = message
+            attempt.changed.set()
+
+
+def _send_cancel(attempt: _Attempt) -> None:
+    if attempt.process is not None and (end := attempt.forced_end) is not None:
+        attempt.process.send({"is": "cancel", "key": attempt.key, "outcome": end.outcome.value, "reason": end.reason})

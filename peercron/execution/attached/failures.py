@@ -1,0 +1,68 @@
+"""Passes the failures of attempts to the application's log, if they did not happen in the application itself."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import deque
+from pathlib import Path
+from typing import Final
+
+from peercron.core.model.runs import AttemptState
+from peercron.execution.attached.processes import AttachedProcesses, Message
+from peercron.execution.interfaces import AttemptResult, AttemptSpec
+from peercron.execution.output import read_end
+
+#: While no process is attached, this many failures wait for the next one. Older ones remain only in the history.
+WAITING_MAX: Final = 100
+#: Matches the first line of a traceback, unless it continues a chain of exceptions.
+_TRACEBACK: Final = re.compile(
+    r"(?<!following exception:\n\n)(?<!exception occurred:\n\n)^(  \+ Exception Group )?Traceback \(most recent",
+    re.MULTILINE,
+)
+
+
+class FailureReports:
+    """Sends each failure to one attached process."""
+
+    def __init__(self, processes: AttachedProcesses) -> None:
+        self._processes = processes
+        self._waiting: deque[Message] = deque(maxlen=WAITING_MAX)
+        self._tasks: set[asyncio.Task[None]] = set()
+        processes.on_change.append(self._send)
+
+    def add(self, spec: AttemptSpec, result: AttemptResult, output: Path) -> None:
+        """Report the attempt, unless it has succeeded, was cancelled, or was given back without a start."""
+        if result.outcome in {AttemptState.SUCCEEDED, AttemptState.CANCELLED} or result.never_started:
+            return
+        task = asyncio.get_running_loop().create_task(self._report(spec, result, output))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def close(self) -> None:
+        await asyncio.gather(*self._tasks)
+
+    async def _report(self, spec: AttemptSpec, result: AttemptResult, output: Path) -> None:
+        end, _ = await asyncio.to_thread(read_end, output)
+        self._waiting.append(
+            {
+                "is": "failed",
+                "job": spec.job_key,
+                "run_id": spec.run_id,
+                "attempt": spec.attempt,
+                "outcome": result.outcome.value,
+                "reason": result.reason,
+                "details": last_traceback(end.decode(errors="replace")) or result.output_tail,
+            }
+        )
+        self._send()
+
+    def _send(self) -> None:
+        while self._waiting and (process := self._processes.newest()) is not None:
+            process.send(self._waiting.popleft())
+
+
+def last_traceback(output: str) -> str:
+    """Return the output from its last traceback on, with the exceptions that led to it. Empty: it has none."""
+    starts = [found.start() for found in _TRACEBACK.finditer(output)]
+    return output[starts[-1] :] if starts else ""

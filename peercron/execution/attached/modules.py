@@ -1,0 +1,103 @@
+"""Finds the jobs in the modules that attached processes declare, without importing them in the node."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from peercron.execution.attached.declarations import Declaration
+from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses, Message
+from peercron.execution.class_process_pool import ClassProcessPool, Interpreter, import_environment
+from peercron.execution.constants import IMPORT_S_MAX
+from peercron.execution.interfaces import ExecutionConfig, ImportedModule
+from peercron.jobspec.schema import JOB_KEYS
+
+#: With this socket, the application reports its state to systemd. A job must not report for it.
+_NOTIFY_VARIABLE: Final = "NOTIFY_SOCKET"
+
+
+class DeclaredModules:
+    """Knows the newest version of each module. It never returns to an older one, so definitions do not flip."""
+
+    def __init__(self, config: ExecutionConfig, processes: AttachedProcesses, pool: ClassProcessPool) -> None:
+        self._config, self._processes, self._pool = config, processes, pool
+        #: Module -> (`loaded_s` of the process that supplied it, its jobs).
+        self._scanned: dict[str, tuple[float, ImportedModule]] = {}
+        self._answers: dict[AttachedProcess, asyncio.Future[list[ImportedModule] | None]] = {}
+        processes.on_message.append(self._handle_message)
+        processes.on_change.append(self._handle_change)
+
+    def use_newest(self, module: str = "") -> None:
+        """Let the next class processes start like the newest process that declares the module."""
+        if (process := self._processes.newest(module)) is not None:
+            self._pool.use(self._interpreter(process.declaration))
+
+    def has_news(self) -> bool:
+        """Return whether a process has a newer version of a module than the last scan."""
+        return any(self._is_new(module) for module in self._modules())
+
+    def job_keys(self) -> list[str]:
+        """Return "namespace/name" of the jobs that the scans have found."""
+        jobs = (job for _, found in self._scanned.values() if found.document for job in found.document["jobs"])
+        return [f"{job.get('namespace', 'default')}/{job['name']}" for job in jobs]
+
+    async def scan(self, *, again: bool) -> list[ImportedModule]:
+        """Return the jobs of all declared modules. Only new versions are imported, unless `again` is true."""
+        due = [module for module in self._modules() if again or self._is_new(module)]
+        while due and (process := self._processes.newest(due[0])) is not None:
+            modules = [module for module in due if self._processes.newest(module) is process]
+            if (found := await self._scan(process, modules)) is not None:
+                for each in found:
+                    self._store(each, process.declaration)
+                due = [module for module in due if module not in modules]
+        return [self._scanned[module][1] for module in self._modules() if module in self._scanned]
+
+    def _store(self, found: ImportedModule, declaration: Declaration) -> None:
+        before_s = self._scanned[found.module][0] if found.module in self._scanned else declaration["loaded_s"]
+        self._scanned[found.module] = max(before_s, declaration["loaded_s"]), found
+
+    def _modules(self) -> list[str]:
+        return list(dict.fromkeys((*self._processes.modules, *self._config.modules)))
+
+    def _is_new(self, module: str) -> bool:
+        if (process := self._processes.newest(module)) is None:
+            return False
+        return module not in self._scanned or process.declaration["loaded_s"] > self._scanned[module][0]
+
+    async def _scan(self, process: AttachedProcess, modules: Sequence[str]) -> list[ImportedModule] | None:
+        """Ask the process if it has imported the modules, or else a class process. None: the process is gone."""
+        declaration = process.declaration
+        if not declaration["in_process"] or not declaration["modules"].keys() >= set(modules):
+            return await self._pool.scan(modules, self._interpreter(declaration))
+        answer = self._answers[process] = asyncio.get_running_loop().create_future()
+        process.send({"is": "describe", "modules": list(modules), "keys": list(JOB_KEYS)})
+        try:
+            with suppress(TimeoutError):  # the caller then asks the process that is the newest by now
+                return await asyncio.wait_for(answer, IMPORT_S_MAX)
+            return None
+        finally:
+            del self._answers[process]
+
+    def _interpreter(self, declaration: Declaration) -> Interpreter:
+        environment = import_environment(("*", *self._config.import_env), declaration["environment"])
+        environment.pop(_NOTIFY_VARIABLE, None)
+        environment["PYTHONPATH"] = os.pathsep.join(declaration["path"])
+        return Interpreter(
+            declaration["python"],
+            list(dict.fromkeys(filter(None, [*declaration["path"], declaration["directory"]]))),
+            environment,
+            directory=declaration["directory"] if declaration["in_process"] else "",
+            loaded_s=declaration["loaded_s"],
+        )
+
+    def _handle_message(self, process: AttachedProcess, message: Message) -> None:
+        if message["is"] == "described" and (answer := self._answers.get(process)) and not answer.done():
+            answer.set_result([ImportedModule(**each) for each in message["modules"]])
+
+    def _handle_change(self) -> None:
+        for process, answer in self._answers.items():
+            if not process.is_connected and not answer.done():
+                answer.set_result(None)

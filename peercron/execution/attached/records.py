@@ -1,0 +1,67 @@
+"""Records of the attempts in attached processes, from which the next node learns what still runs.
+
+The node writes a record before it sends the attempt. The process locks the file before it starts the job, and holds the
+lock until the node has the result. The kernel frees the lock when the process exits. So the lock answers whether an
+attempt may be alive, also for a process that has no connection or is frozen.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+
+def write_record(path: Path, record: dict[str, Any]) -> None:
+    """Raises OSError. The record is not synced to the disk, because no attempt survives a crash of the host."""
+    path.parent.mkdir(mode=0o700, exist_ok=True)
+    path.write_text(json.dumps(record), encoding="utf-8")
+
+
+def lock_record(path: str) -> int:
+    """Lock a record, and return its descriptor. Raises OSError if a node has given the attempt up."""
+    import fcntl  # applications import this module on every system
+
+    descriptor = os.open(path, os.O_RDWR)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        os.stat(path)
+    except OSError:
+        os.close(descriptor)
+        raise
+    return descriptor
+
+
+def remove_record(path: Path) -> None:
+    with suppress(OSError):  # the next node removes it
+        path.unlink()
+
+
+def remove_unless_locked(path: Path) -> bool:
+    """Remove a record that no process holds, so that its attempt cannot start any more. Returns False if it is held.
+
+    Raises OSError if that is unknown, for example because this process has too many open files.
+    """
+    try:
+        descriptor = lock_record(str(path))
+    except BlockingIOError:
+        return False
+    except FileNotFoundError:
+        return True
+    try:
+        path.unlink()
+    finally:
+        os.close(descriptor)
+    return True
+
+
+def held_records(folder: Path) -> dict[str, dict[str, Any]]:
+    """Return the records that processes hold, by the keys of their attempts, and remove the others."""
+    found = {}
+    for path in folder.glob("*.json"):
+        with suppress(FileNotFoundError):
+            if not remove_unless_locked(path):
+                found[path.stem] = json.loads(path.read_bytes())
+    return found

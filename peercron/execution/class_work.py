@@ -1,0 +1,46 @@
+"""The work of a Python job, and its result. Class processes and attached processes get and return the same."""
+
+from __future__ import annotations
+
+import json
+from base64 import b64encode
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from peercron.execution.flow_result_files import encode_result
+
+if TYPE_CHECKING:
+    from peercron.core.model.task_kinds import ClassTask
+    from peercron.execution.interfaces import AttemptSpec
+
+
+def work_of(spec: AttemptSpec, task: ClassTask, *, ca: str, now_ms: int) -> dict[str, Any]:
+    """Return all that a process needs for an attempt, besides its variables. `ca` is the path of a CA file, or ""."""
+    work = {
+        "target": task.target,
+        "deadline_ms": now_ms + spec.timeout_ms if spec.timeout_ms else 0,
+        "params": [list(pair) for pair in spec.params],
+        "checkpoint": spec.checkpoint.decode(),
+        "ca": ca,
+        # An attempt that is meant to work without the cluster must not hang in a call to it.
+        "waits_for_cluster": not spec.outlives_session,
+    }
+    if spec.payload is not None:
+        work |= {"payload": b64encode(spec.payload).decode(), "payload_type": spec.payload_type}
+    if spec.results is not None:
+        work["results"] = json.loads(spec.results)
+    return work
+
+
+def result_of(returned: object, work: Mapping[str, Any]) -> tuple[str, str]:
+    """Return (the result as JSON, ""), ("", why it is dropped), or ("", "") if the attempt has no result.
+
+    >>> result_of({"rows": 5}, {"results": {}}), result_of({"rows": 5}, {})
+    (('{"rows":5}', ''), ('', ''))
+    """
+    if "results" not in work or not isinstance(returned, dict):
+        return "", ""
+    try:
+        return encode_result(returned), ""
+    except (TypeError, ValueError, RecursionError) as error:
+        return "", str(error)
