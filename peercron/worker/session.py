@@ -225,7 +225,7 @@ class WorkerSession:
                     stop_at_s, kill_at_s = begins_s + lease_s * STOP_SHARE, begins_s + lease_s * KILL_SHARE
                     self._owner.lease_extended(stop_at_s, kill_at_s, lease_s * HEARTBEAT_SHARE)
             case wire.Waiting():
-                if self._lease.unconfirmed <= 2:  # noqa: PLR2004 - the overdue heartbeat, and the one that it answers
+                if self._lease.unconfirmed <= 2:  # the overdue heartbeat, and the one that it answers
                     self._was_patient = True
                     self._troubled.clear()
             case wire.Answer():
