@@ -81,6 +81,7 @@ JobDefinition = TypedDict(
         "http": dict[str, AnyJson],
         "tcp": dict[str, AnyJson],
         "class": str,
+        "application": dict[str, AnyJson],
         "container": dict[str, AnyJson],
         "memory_max": str,
         "background": str,

@@ -106,6 +106,7 @@ class JobSettings(TypedDict, total=False):
     when: str
     on: dict[str, Any]
     webhook: bool
+    application: dict[str, Any]
     after: list[Key]
     queue: str
     tags: list[str]

@@ -9,6 +9,7 @@ from peercron.alerts.mail import mail_settings
 from peercron.alerts.senders import Outbox
 from peercron.background import (
     alert_sender,
+    application_job_expiry,
     dead_mans_switch,
     history_copier,
     outage_alerts,
@@ -65,6 +66,7 @@ class BackgroundTasks:
             (self.outage_alerts.look, outage_alerts.LOOK_EVERY_S),
             (pings.look, dead_mans_switch.LOOK_EVERY_S),
             (history.look, history_copier.LOOK_EVERY_S),
+            (lambda: application_job_expiry.delete_expired_jobs(node, clock), application_job_expiry.LOOK_EVERY_S),
         )
         for action, every_s in actions:
             await self._cleanup.enter_async_context(repeating(action, every_s))

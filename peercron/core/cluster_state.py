@@ -8,6 +8,7 @@ from typing import Final
 from peercron.core.command_result import Verdict
 from peercron.core.copy_on_write_table import Table
 from peercron.core.model.alerts import Channel, Notice, Problem, Silence, Streak
+from peercron.core.model.application_jobs import Declaration
 from peercron.core.model.dependencies import Heard
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.event_statistics import Statistics
@@ -276,6 +277,17 @@ class ClusterState:
     shard_counts: dict[str, ShardCounts] = since(4, default_factory=dict)
     #: Token -> id of the shard whose live attempt has it, for the runs in `shard_counts`.
     shard_tokens: dict[int, str] = since(4, default_factory=dict)
+    #: Job uid -> the declaration of an application job, in order of their last changes.
+    application_jobs: dict[str, Declaration] = since(4, default_factory=dict)
+    #: Job key -> number of the change that deleted the application job, oldest first.
+    deleted_application_jobs: dict[str, int] = since(4, default_factory=dict)
+    #: Number of the newest change of an application job, and of the newest deletion that is no longer listed.
+    application_changes: int = since(4, default=0)
+    application_changes_floor: int = since(4, default=0)
+    #: Client session of a scheduler inside an application -> the namespace of its jobs.
+    schedulers: dict[int, str] = since(4, default_factory=dict)
+    #: Session of a scheduler -> id of a live run that it has claimed -> `ClaimRun.due_ms` (absent: none).
+    claimed_runs: dict[int, dict[str, int]] = since(4, default_factory=dict)
 
     #: Transient: lookup tables for the workers; see `queries.workers.worker_index`. None: not computed yet.
     worker_index: WorkerIndex | None = field(default=None, compare=False, repr=False, metadata={"transient": True})

@@ -371,6 +371,24 @@ LOST_AFTER_MS_MAX = TIMEOUT_MS_MAX
 EVERY_MS_MIN = 100
 
 assert RUNS_KEPT_PER_JOB <= LEDGER_KEPT_PER_JOB
+#: Sessions of schedulers inside applications.
+SCHEDULERS_MAX = 10_000
+#: A stored job of an application, as JSON.
+APPLICATION_DATA_BYTES_MAX = 64 * 1024
+#: A scheduler that has missed more deletions than this reads all jobs again.
+DELETED_APPLICATION_JOBS_KEPT = 1_000
+#: A slot cannot be claimed earlier than this. Otherwise one wrong clock could move the cursor far ahead.
+CLAIM_AHEAD_MS_MAX = 60_000
+#: Instants that processes name at their start count as one if they are closer than this.
+STARTED_TOGETHER_MS = 60_000
+#: An application job is stalled if no process has claimed its slot for this long.
+APPLICATION_JOB_OVERDUE_MS = 60_000
+#: An application job is deleted this long after its end, or after a slot that its running application has not claimed.
+APPLICATION_JOB_KEPT_MS = 86_400_000
+#: The same, if the application does not run. Stored jobs are kept.
+UNCLAIMED_JOB_KEPT_MS = 7 * 86_400_000
+
+assert APPLICATION_JOB_OVERDUE_MS < APPLICATION_JOB_KEPT_MS <= UNCLAIMED_JOB_KEPT_MS
 assert LEDGER_KEPT // JOBS_MAX >= 10
 assert MISFIRE_REPLAY_MAX <= SLOTS_PER_FIRE_MAX <= LEDGER_KEPT_PER_JOB
 assert QUEUED_SLOTS_MAX <= LIVE_RUNS_PER_JOB_MAX <= LEDGER_KEPT_PER_JOB

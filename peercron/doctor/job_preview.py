@@ -13,7 +13,7 @@ from peercron.core.doctor.calendars import calendar_trouble
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.policies import NOBODY, SIDE_BY_SIDE, Mode, Overlap
-from peercron.core.model.task_kinds import CommandTask
+from peercron.core.model.task_kinds import ApplicationTask, CommandTask
 from peercron.core.model.triggers import (
     TIMED,
     AtTrigger,
@@ -96,6 +96,9 @@ def _next_runs(state: ClusterState, definition: Definition, now_ms: int, uid: st
 def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool) -> Iterator[str]:
     """Yield notes on a new or changed definition that is valid, but may not do what its author wants."""
     trigger, task = definition.trigger, definition.task
+    if isinstance(task, ApplicationTask):
+        yield from _notes_on_channels(state, definition)
+        return
     if mistake := likely_mistake(trigger):
         yield f"schedule: {mistake}"
     yield from _notes_on_clock_changes(trigger, now_ms)
@@ -111,10 +114,7 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
         yield f"{format_instant(trigger.at_ms)} has passed: {result}"
     if isinstance(trigger, ManualTrigger) and not definition.after and not definition.queue:
         yield "no schedule and no other trigger: the job runs only by hand, with `peercron job run`"
-    if definition.notify != NOBODY and not definition.notify.to:
-        yield "notify: without `to`, nobody gets alerts; a job's own `notify` replaces the one in [defaults]"
-    if unknown := [name for name in definition.notify.to if name not in state.channels]:
-        yield f"notify: there is no channel {unknown[0]}; `peercron channel set {unknown[0]} …` creates it"
+    yield from _notes_on_channels(state, definition)
     if definition.mailto and (wrong := invalid_address(definition.mailto)) is not None:
         yield f"mailto: {wrong!r:.80} is not an address like ops@example.org, so the output is not mailed"
     if trouble := calendar_trouble(state, Job("", definition, 0, 0, 0), now_ms):
@@ -141,6 +141,13 @@ def _notes_on_rolling(definition: Definition) -> Iterator[str]:
     rolls = rolls or bool(definition.workers)
     if definition.mode is Mode.PARALLEL and rolls and not definition.timeout_ms:
         yield "timeout: without one, a shard that hangs on one node can hold up the other nodes and later slots; set it"
+
+
+def _notes_on_channels(state: ClusterState, definition: Definition) -> Iterator[str]:
+    if definition.notify != NOBODY and not definition.notify.to:
+        yield "notify: without `to`, nobody gets alerts; a job's own `notify` replaces the one in [defaults]"
+    if unknown := [name for name in definition.notify.to if name not in state.channels]:
+        yield f"notify: there is no channel {unknown[0]}; `peercron channel set {unknown[0]} …` creates it"
 
 
 def _notes_on_exit_codes(definition: Definition) -> Iterator[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from peercron.core.model.task_kinds import HttpTask, SecretSource, Task, TcpTask
+from peercron.core.model.task_kinds import ApplicationTask, HttpTask, SecretSource, Task, TcpTask
 from peercron.text.credentials import without_passwords
 
 #: ${TOKEN}, $TOKEN, ${{ secrets.TOKEN }} and {{ token }}. OData's `$filter` and a hash like `$2b$…` do not match.
@@ -18,7 +18,7 @@ def notes_on_secrets(task: Task) -> Iterator[str]:
     """Yield a note for each text that looks as if it were replaced by a secret, and for a password in the URL."""
     if isinstance(task, HttpTask):
         yield from _notes_on_http(task)
-    elif not isinstance(task, TcpTask):
+    elif not isinstance(task, TcpTask | ApplicationTask):
         for entry in task.env:
             if entry.source is SecretSource.LITERAL and (found := _PLACEHOLDER.fullmatch(entry.value)):
                 yield f'env.{entry.name}: {found[0]} is passed as it stands; a reference is like {{env = "NAME"}}'

@@ -11,7 +11,7 @@ from typing import assert_never
 
 from peercron.clock import Clock
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, TcpTask
+from peercron.core.model.task_kinds import ApplicationTask, ClassTask, CommandTask, HttpTask, TcpTask
 from peercron.execution import reasons
 from peercron.execution.attached.application import Application
 from peercron.execution.constants import (
@@ -160,6 +160,8 @@ class Supervisor:
                 self._commands.launch(spec, task)
             case HttpTask() | TcpTask() as task:
                 self._calls.launch(spec, task)
+            case ApplicationTask():
+                raise AssertionError("a node never gets an attempt of an application job")
             case _ as never:
                 assert_never(never)
 

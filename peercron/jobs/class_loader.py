@@ -24,7 +24,9 @@ from peercron.jobs.tracebacks import format_traceback
 from peercron.text.json_conversion import definition_json
 
 #: Keys of jobs.toml that are not copied from the attributes of a class. This module sets some of them itself.
-NOT_ATTRIBUTES = frozenset({"command", "shell", "http", "tcp", "class", "container", "owner", "name", "background"})
+NOT_ATTRIBUTES = frozenset(
+    {"command", "shell", "http", "tcp", "class", "container", "application", "owner", "name", "background"}
+)
 #: The default of `timeout` for jobs that run in the process of an application.
 IN_PROCESS_TIMEOUT = "1m"
 #: When a module cannot be imported, at most this many characters from the end of the traceback are kept.

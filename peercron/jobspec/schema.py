@@ -147,6 +147,15 @@ class TcpTable(Table):
     expect: str = ""
 
 
+class ApplicationTable(Table):
+    function: str
+    schedule: str = ""
+    version: str = ""
+    max_instances: Annotated[int, Key(limits={"minimum": 1, "maximum": limits.LIVE_RUNS_PER_JOB_MAX})] = 1
+    store: str = ""
+    data: str = ""
+
+
 class ContainerTable(Table):
     """A container for podman or docker."""
 
@@ -326,6 +335,12 @@ class JobTable(Table):
     ] = msgspec.field(default=None, name="class")
     container: Annotated[
         ContainerTable | None, Key("a container for podman or docker", main_key="image", role="task", in_defaults=False)
+    ] = None
+    application: Annotated[
+        ApplicationTable | None,
+        Key(
+            "a function that a scheduler inside an application runs; it writes this key", role="task", in_defaults=False
+        ),
     ] = None
     memory_max: Annotated[
         str | None,

@@ -7,6 +7,7 @@ import binascii
 import json
 import re
 from collections.abc import Iterator
+from dataclasses import fields
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -14,6 +15,7 @@ import msgspec
 
 from peercron.core import limits
 from peercron.core.model.task_kinds import (
+    ApplicationTask,
     Background,
     ClassTask,
     CommandTask,
@@ -63,6 +65,8 @@ def read_task(table: JobTable, add_problem: AddProblem) -> Task:
         return _http(with_references_in_place(table.http, add_problem), add_problem)
     if table.tcp is not None:
         return TcpTask(table.tcp.host, table.tcp.port, table.tcp.send.encode(), table.tcp.expect.encode())
+    if (given_task := table.application) is not None:
+        return ApplicationTask(**{field.name: getattr(given_task, field.name) for field in fields(ApplicationTask)})
     if table.class_ is not None:
         return _class(table, table.class_, add_problem)
     return _command(table, add_problem)
@@ -82,6 +86,9 @@ def render_task(task: Task) -> dict[str, Any]:
         case ClassTask(target, env, cwd, memory_max_bytes):
             table = {"class": target} | _render_environment(env) | ({"cwd": cwd} if cwd else {})
             return table | _render_env_file(task.env_file) | _render_memory_max(memory_max_bytes)
+        case ApplicationTask():
+            values = [(field, getattr(task, field.name)) for field in fields(task)]
+            return {"application": {field.name: value for field, value in values if value != field.default}}
         case HttpTask():
             return {"http": _render_http(task)}
         case TcpTask(host, port, send, expect):

@@ -21,6 +21,14 @@ from peercron.core.commands.alerts import (
     SetChannel,
     SilenceAlerts,
 )
+from peercron.core.commands.application_jobs import (
+    ClaimRun,
+    DeclareJob,
+    ExpireApplicationJob,
+    FinishClaimedRun,
+    OpenScheduler,
+    WithdrawJob,
+)
 from peercron.core.commands.audit import RecordChange
 from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
@@ -85,6 +93,7 @@ from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.commands.workers import OpenWorkerSession, RemoveOfflineWorkers, RemoveWorker, WorkerReport
 from peercron.core.model import health_checks, job_file_uploads, jobs, policies, task_kinds, triggers
 from peercron.core.model.alerts import ChannelKind, ProblemKind, ProblemReport
+from peercron.core.model.application_jobs import Timing
 from peercron.core.model.containers import Container
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.incoming_payloads import Payload
@@ -325,4 +334,17 @@ COMMANDS: tuple[commands.Command, ...] = (
     RemoveWorker("web-1.5f3a9c01"),
     RemoveOfflineWorkers("web"),
     WorkerReport("web-1.5f3a9c01", 8, ExtendAttempt("12/2000", 77, 30_000)),
+    OpenScheduler("shop", "web-1:4711", 15_000),
+    DeclareJob(
+        jobs.Definition(
+            "report",
+            triggers.ManualTrigger(),
+            task_kinds.ApplicationTask("shop:report", "interval[1:00:00]", "5f3a", 2, "default", "{}"),
+        ),
+        *(91, 2_000, Timing.START, True, False, "apscheduler"),
+    ),
+    WithdrawJob("shop/report"),
+    ClaimRun("shop/report", 91, "5f3a", 1_000, 2_000, 3_000, True),
+    FinishClaimedRun("12/2000", 91, AttemptState.FAILED, "KeyError: 7", "Traceback"),
+    ExpireApplicationJob("12"),
 )

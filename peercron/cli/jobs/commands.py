@@ -116,7 +116,8 @@ def all_jobs(options: Options) -> list[JobView]:
 
 
 def _kind(row: JobView) -> str:
-    return next((kind for kind in ("command", "shell", "http", "tcp", "class", "container") if kind in row), "–")
+    kinds = ("command", "shell", "http", "tcp", "class", "container", "application")
+    return next((kind for kind in kinds if kind in row), "–")
 
 
 def trigger_text(row: JobView) -> str:
@@ -127,6 +128,8 @@ def trigger_text(row: JobView) -> str:
     """
     if "schedule" in row:
         return f"{row['schedule']}  {row['timezone']}" if "timezone" in row else str(row["schedule"])
+    if "application" in row:
+        return str(row["application"].get("schedule", "–"))
     if "after" in row:
         return f"after {', '.join(row['after'])}"
     if "on" in row:

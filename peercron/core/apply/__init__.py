@@ -50,6 +50,7 @@ from peercron.core.apply.alerts import (  # noqa: F401
     problems,
     reports,
 )
+from peercron.core.apply.application_jobs import claims, declarations  # noqa: F401
 from peercron.core.apply.audit import apply_for
 from peercron.core.apply.declaration import APPLY
 from peercron.core.apply.flows import (  # noqa: F401

@@ -107,7 +107,7 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
         return refuse(state.index, Refusal.INVALID, "not_an_outcome", command.outcome.value)
     run, attempt = live_attempt(state, command.run_id, command.token)
     if run is None or attempt is None:
-        _note_late_result(state, command)
+        note_late_result(state, command)
         return stale_attempt(state, command.run_id, command.token)
     released = command.started_ms != NEVER_STARTED and _is_released(state, run, attempt)
     if command.started_ms == NEVER_STARTED:
@@ -188,17 +188,17 @@ def clipped(output: str) -> str:
 
 
 def live_attempt(state: ClusterState, run_id: str, token: int) -> tuple[Run | None, Attempt | None]:
-    """Return (run, live attempt). The attempt is None unless the run has a live attempt with this token."""
+    """Return (run, live attempt). The attempt is None unless a node has a live attempt with this token."""
     run = state.runs.get(run_id)
     attempt = run.live_attempt if run is not None else None
-    return run, attempt if attempt is not None and attempt.token == token else None
+    return run, attempt if attempt is not None and attempt.token == token and not attempt.scheduler else None
 
 
 def stale_attempt(state: ClusterState, run_id: str, token: int) -> Refused:
     return refuse(state.index, Refusal.STALE_TOKEN, "stale_attempt", token, run_id)
 
 
-def _note_late_result(state: ClusterState, command: AttemptFinished) -> None:
+def note_late_result(state: ClusterState, command: AttemptFinished) -> None:
     """If the attempt was recorded as lost, note the result that its node has reported too late."""
     run = find_for_report(state, command.run_id)
     if run is None or command.outcome is AttemptState.LOST:

@@ -16,6 +16,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
+from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.runs import entries_of, live_runs
 from peercron.core.queries.slot_outcomes import jobs_of_slot, live_slots
 
@@ -34,6 +35,8 @@ def backfill(state: ClusterState, command: Backfill) -> Verdict:
     job = find(state, command.key)
     if job is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_job", command.key)
+    if is_application_job(job):
+        return refuse(state.index, Refusal.INVALID, "runs_in_application", job.key)
     refused = _refusal(state, job, command)
     if refused is not None:
         return refused

@@ -18,6 +18,7 @@ from peercron.core.limits import GAP_SLOTS_MAX, SLOTS_PER_FIRE_MAX
 from peercron.core.model.jobs import Cursor, Job
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
+from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.misfire_and_overlap import Gap, misses
 from peercron.core.queries.pauses import paused_until_ms
 from peercron.core.reasons import coded
@@ -41,6 +42,8 @@ def fire_slots(state: ClusterState, command: Fire) -> Verdict:
     cursor = state.cursors[job.uid]
     if is_leaderless(job.definition):
         return _stale(state, coded("plan_fired_by_nodes", job.key))
+    if is_application_job(job):
+        return _stale(state, coded("runs_in_application", job.key))
     if not _is_current(command, job, cursor):
         return _stale(state, coded("plan_outdated", job.key, job.revision, cursor.after_ms))
     if command.through_ms > max(command.after_ms, state.now_ms):

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from peercron.core.apply import ledger, placement_history
 from peercron.core.apply.alerts.pings import forget_pings
 from peercron.core.apply.alerts.problems import forget_problems
+from peercron.core.apply.application_jobs.changes import note_change, note_deletion
 from peercron.core.apply.calendars import follow_edit_of_moves, unknown_calendar
 from peercron.core.apply.cluster_pause import end_of_pause_ms
 from peercron.core.apply.declaration import applies
@@ -31,7 +32,9 @@ from peercron.core.model.flows import ALONE
 from peercron.core.model.jobs import Cursor, Definition, Job
 from peercron.core.model.policies import Move
 from peercron.core.model.slice_mode import is_leaderless
+from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import AtTrigger
+from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import coded
 from peercron.core.schedule.slots import without_dates
@@ -148,6 +151,8 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
         return _not_found(state, command.key)
     if is_leaderless(job.definition):
         return refuse(state.index, Refusal.INVALID, "slices_run_by_nodes", job.key)
+    if is_application_job(job):
+        return refuse(state.index, Refusal.INVALID, "runs_in_application", job.key)
     before = _run_to_repeat(state, job, command.again)
     if isinstance(before, Refused):
         return before
@@ -233,6 +238,7 @@ def _create(state: ClusterState, definition: Definition, uid: str) -> Job:
     state.cursors[uid] = Cursor(_start_ms(definition, state.now_ms))
     arrange(state, job)
     index_triggers(state, job, None)
+    note_change(state, job)
     state.touch(uid)
     state.record_event("job", "created", key, revision=job.revision)
     return job
@@ -262,6 +268,7 @@ def _edit(state: ClusterState, present: Job, definition: Definition) -> Job:
         move_waiting_runs(state, job)
     arrange(state, job)
     index_triggers(state, job, present.definition)
+    note_change(state, job)
     drop_results_of_changed_checks(state, job, present.definition)
     if definition.mode is not present.definition.mode:
         placement_history.forget(state, job.uid)
@@ -272,6 +279,8 @@ def _edit(state: ClusterState, present: Job, definition: Definition) -> Job:
 
 def _flaw_of_change(present: Job | None, definition: Definition) -> str:
     """Return why the job cannot change to this definition, or "" if it can."""
+    if present is not None and is_application_job(present) != isinstance(definition.task, ApplicationTask):
+        return coded("application_job_kind")
     if present is None or not is_leaderless(present.definition) or is_leaderless(definition):
         return ""
     return coded("slices_without_way_back")
@@ -283,6 +292,8 @@ def _start_ms(definition: Definition, now_ms: int) -> int:
     For such a trigger, the cursor begins just before the slot. The misfire policy then decides whether the slot still
     gets a run.
     """
+    if isinstance(definition.task, ApplicationTask):
+        return 0  # its scheduler decides whether a past instant still runs
     trigger, earlier_ms = definition.trigger, MOVE_DAYS_MAX * 86_400_000 * (definition.move is Move.PREVIOUS)
     return min(now_ms, trigger.at_ms - 1 - earlier_ms) if isinstance(trigger, AtTrigger) else now_ms
 
@@ -296,6 +307,7 @@ def _delete(state: ClusterState, job: Job) -> None:
     state.record_event("job", "deleted", key)
     drop_results_of_job(state, job.uid)
     unindex_triggers(state, job)
+    note_deletion(state, job)
     placement_history.forget(state, job.uid)
     unfollow_upstreams(state, job)
     state.ended_flows.pop(job.uid, None)
@@ -323,6 +335,7 @@ def _set_paused(state: ClusterState, job: Job, paused: bool) -> None:
         # ends now, unless its planned end has already passed because no leader resumed the job in time.
         cursor, end_ms = state.cursors[job.uid], min(state.now_ms, job.pause_end_ms or state.now_ms)
         state.cursors[job.uid] = replace(cursor, paused_through_ms=end_ms)
+    note_change(state, job)
     state.touch(job.uid)
     state.record_event("job", "paused" if paused else "resumed", job.key)
 

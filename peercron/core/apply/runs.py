@@ -60,6 +60,7 @@ from peercron.core.placement.shard_actions import (
     live_shards,
     shard_id,
 )
+from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.capacity import has_room_for, node_full, room_on
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.misfire_and_overlap import Admission, admission
@@ -204,7 +205,10 @@ def enqueue(
     )
     if waits_for_flow(state, run):
         run = replace(run, reason=stored(state.level, coded("waits_for_flows")))
-    if job.definition.mode is Mode.QUEUE:
+    if is_application_job(job):  # for example, a flow is retried from its first step
+        begin(state, job, run, granting=False)
+        end(state, state.runs[run.id], RunState.CANCELLED, coded("runs_in_application", job.key))
+    elif job.definition.mode is Mode.QUEUE:
         _begin_with_item(state, job, run)
     else:
         begin(state, job, run, granting=granting)
@@ -583,6 +587,8 @@ def cancel_run(state: ClusterState, command: CancelRun) -> Verdict:
         return refuse(state.index, Refusal.NOT_FOUND, "no_run", command.run_id)
     if run.state not in LIVE_RUN_STATES:
         return refuse(state.index, Refusal.CONFLICT, "run_ended", run.id, run.state.value)
+    if run.attempts and run.attempts[-1].scheduler:
+        return refuse(state.index, Refusal.INVALID, "claimed_run_cancel", run.id, run.attempts[-1].member)
     cancel(state, run, coded("cancelled_on_request"))
     advance(state, run.job_uid)
     return Done(state.index, (RunState.CANCELLED if run.state is RunState.QUEUED else RunState.RUNNING).value)

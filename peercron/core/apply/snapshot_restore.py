@@ -16,6 +16,7 @@ from hashlib import blake2b
 from typing import Final
 
 from peercron.core.apply.alerts.problems import end_replaced_problems
+from peercron.core.apply.application_jobs.claims import lose_claimed_runs
 from peercron.core.apply.attempts import lose_attempt
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.downstream_jobs import notify_followers
@@ -220,6 +221,8 @@ def _release_old_cluster(restored: ClusterState) -> None:
         lost = tuple(lost)  # copy now, so that the retries that `lose_attempt` starts are not included
     for run_id in lost:
         lose_attempt(restored, restored.runs[run_id], LOST)
+    for scheduler in tuple(restored.claimed_runs):
+        lose_claimed_runs(restored, scheduler, LOST)
     for job_uid in tuple(restored.live_runs):
         advance(restored, job_uid)  # some shards may still be waiting for nodes of the old cluster
     notify_followers(restored)

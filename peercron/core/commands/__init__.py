@@ -13,6 +13,7 @@ from dataclasses import dataclass
 # These modules declare the commands. Importing them fills COMMANDS.
 from peercron.core.commands import (  # noqa: F401
     alerts,
+    application_jobs,
     audit,
     calendars,
     cluster_pause,

@@ -33,6 +33,7 @@ LABEL_BY_CODE: Final[dict[str, str]] = {
     "overlap": "overlap",
     "overlap_waiting": "overlap",
     "flow_overlap": "overlap",
+    "max_instances": "overlap",
     "calendar_excluded": "calendar",
     "calendar_not_included": "calendar",
     "calendar_had_turn": "calendar",

@@ -75,6 +75,8 @@ class Attempt:
     peak_bytes: int = since(3, default=0)
     #: How long the attempt outlives its session; see `queries.disconnected_attempts`. It never falls.
     lost_after_ms: int = since(4, default=0)
+    #: The session of the scheduler that has claimed the run. `member` then names its process. 0: none has.
+    scheduler: int = since(4, default=0)
 
 
 @dataclass(frozen=True, slots=True)

@@ -127,4 +127,21 @@ class TcpTask:
     expect: bytes = b""
 
 
-Task = CommandTask | HttpTask | ClassTask | TcpTask
+@tagged("application", since=4)
+@dataclass(frozen=True, slots=True)
+class ApplicationTask:
+    """A function that a scheduler inside an application times and runs; see `model.application_jobs`."""
+
+    #: The function and its trigger, as text for people.
+    function: str
+    schedule: str = ""
+    #: Only a scheduler that has this version of the job can claim its slots.
+    version: str = ""
+    #: Number of runs that may be live in the whole cluster.
+    max_instances: int = 1
+    #: If the cluster keeps the job for the application: the name of the job store, and the job as JSON.
+    store: str = ""
+    data: str = ""
+
+
+Task = CommandTask | HttpTask | ClassTask | TcpTask | ApplicationTask

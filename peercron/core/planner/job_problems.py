@@ -9,12 +9,13 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OUTCOMES_LEVEL, ProblemKind, ProblemReport
 from peercron.core.model.jobs import Job
 from peercron.core.model.triggers import AtTrigger
+from peercron.core.queries.application_jobs import overdue_since_ms
 from peercron.core.queries.expectations import broken_expectations
 from peercron.core.queries.jobs_by_topic import EXPECTING
 from peercron.core.queries.runs import last_entry
 from peercron.core.queries.stalled_jobs import is_by_calendar, may_go_on, stall_of
 from peercron.core.queries.streaks import problem_of
-from peercron.core.reasons import coded, first_code
+from peercron.core.reasons import code_of, coded, first_code
 from peercron.core.schedule.calendars import next_included_slot, schedule_of
 from peercron.core.schedule.slots import ScheduleError, next_slot
 
@@ -30,6 +31,12 @@ def problems_of_jobs(state: ClusterState, now_ms: int) -> Iterator[ProblemReport
         yield None
         if (job := state.jobs.get(uid)) is not None:
             yield from (replace(report, recheck=recheck) for report in broken_expectations(state, job, now_ms))
+    for uid in tuple(state.application_jobs):
+        job = state.jobs.get(uid)
+        is_overdue = job is not None and overdue_since_ms(state, job, now_ms) is not None
+        yield (
+            ProblemReport(ProblemKind.STALLED, job.key, True, reason=coded("unclaimed")) if job and is_overdue else None
+        )
     for uid in _may_be_stalled(state) if recheck else ():
         job = state.jobs.get(uid)
         yield _stall(state, job, now_ms) if job is not None else None
@@ -49,6 +56,8 @@ def _may_be_stalled(state: ClusterState) -> Iterator[str]:
 
 def _stall(state: ClusterState, job: Job, now_ms: int) -> ProblemReport | None:
     known = problem_of(state, ProblemKind.STALLED, job.key)
+    if known is not None and code_of(known.reason) == "unclaimed":
+        return None  # `problems_of_jobs` has reported it if it lasts
     if known is not None and not is_by_calendar(known.reason):
         lasts = may_go_on(state, job, known.since_ms)
         return ProblemReport(ProblemKind.STALLED, job.key, True, recheck=True) if lasts else None

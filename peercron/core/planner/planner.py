@@ -249,7 +249,7 @@ class Planner:
         if job is not None and is_leaderless(job.definition):
             self._slices.examine(uid)
             return
-        if cursor is None or cursor.next_ms == -1:
+        if cursor is None or cursor.next_ms == -1 or uid in self._state.application_jobs:
             return
         if cursor.next_ms is None:
             self._uncomputed.put(uid, AT_ONCE)

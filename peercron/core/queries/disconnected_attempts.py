@@ -15,7 +15,8 @@ LOST_AFTER_LEVEL = 4
 
 def is_disconnected(state: ClusterState, attempt: Attempt) -> bool:
     """Return whether the attempt is live although its session is not open."""
-    return attempt.state in LIVE_ATTEMPT_STATES and not has_open_session(state, attempt.member, attempt.session)
+    is_on_node = attempt.state in LIVE_ATTEMPT_STATES and not attempt.scheduler
+    return is_on_node and not has_open_session(state, attempt.member, attempt.session)
 
 
 def disconnected_on(state: ClusterState, member_id: str) -> list[tuple[Run, Attempt]]:

@@ -52,6 +52,7 @@ from peercron.core.names import JOB_NAMES_LEVEL, is_valid_job_name, is_valid_nam
 from peercron.core.queries.queue_item_runs import flaw_of_queue
 from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_calendars
+from peercron.core.validation.application_jobs import flaw_of_application_job
 from peercron.core.validation.health_checks import flaw_of_checks
 from peercron.core.validation.references import flaw_of_reference
 from peercron.core.validation.task_kinds import flaw_of_task
@@ -75,6 +76,7 @@ def flaw(definition: Definition, level: int = JOB_NAMES_LEVEL) -> str:
         or _flaw_of_trigger(definition.trigger)
         or _flaw_of_dates(definition.trigger)
         or flaw_of_task(definition.task)
+        or flaw_of_application_job(definition)
         or _flaw_of_workers(definition)
         or _flaw_of_policies(definition, level)
         or _flaw_of_slices(definition)

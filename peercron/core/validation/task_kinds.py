@@ -15,8 +15,18 @@ from peercron.core.limits import (
     TARGET_LENGTH_MAX,
     URL_LENGTH_MAX,
 )
-from peercron.core.model.task_kinds import Background, ClassTask, CommandTask, EnvEntry, HttpTask, Task, TcpTask
+from peercron.core.model.task_kinds import (
+    ApplicationTask,
+    Background,
+    ClassTask,
+    CommandTask,
+    EnvEntry,
+    HttpTask,
+    Task,
+    TcpTask,
+)
 from peercron.core.reasons import coded
+from peercron.core.validation.application_jobs import flaw_of_application_task
 from peercron.core.validation.containers import flaw_of_container
 from peercron.core.validation.references import flaw_of_reference
 
@@ -34,6 +44,8 @@ def flaw_of_task(task: Task) -> str:
             return _flaw_of_command(task) or flaw_of_reference("env_file", task.env_file)
         case HttpTask():
             return _flaw_of_http(task) or _flaw_of_http_references(task)
+        case ApplicationTask():
+            return flaw_of_application_task(task)
         case TcpTask():
             return _flaw_of_tcp(task)
         case ClassTask():

@@ -16,7 +16,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import Run
 from peercron.core.model.slice_mode import is_leaderless
-from peercron.core.model.task_kinds import ClassTask
+from peercron.core.model.task_kinds import ApplicationTask, ClassTask
 from peercron.core.model.triggers import (
     ConditionTrigger,
     CronTrigger,
@@ -32,6 +32,7 @@ from peercron.core.placement import ineligibility
 from peercron.core.placement.missing_job_classes import lacks, target_of
 from peercron.core.placement.shard_actions import live_shards
 from peercron.core.planner.joins import waiting_nights
+from peercron.core.queries.application_jobs import is_abandoned
 from peercron.core.queries.capacity import pool_use
 from peercron.core.queries.jobs_of_flow import awaited, steps_behind
 from peercron.core.queries.member_names_and_sessions import name_of
@@ -76,6 +77,9 @@ def explain(state: ClusterState, job: Job, now_ms: int | None = None) -> Explana
     `now_ms`, the sentences say at what time a disconnected attempt moves, instead of how soon.
     """
     live = [state.runs[run_id] for run_id in state.live_runs.get(job.uid, ())]
+    if isinstance(task := job.definition.task, ApplicationTask):
+        why = [*_pauses(state, job), *_live_runs(state, job, live), *_application(state, job, task)]
+        return {"job": job.key, "why": why, "nodes": [], "heard": {}}
     nodes = {
         member.info.name: ineligibility(state, job.definition, member) for member in nodes_for(state, job.definition)
     }
@@ -99,6 +103,20 @@ def explain(state: ClusterState, job: Job, now_ms: int | None = None) -> Explana
     if job.definition.workers:
         explanation["workers"] = nodes_by_reason(sorted(nodes.items()))
     return explanation
+
+
+def _application(state: ClusterState, job: Job, task: ApplicationTask) -> Iterator[str]:
+    yield f"a scheduler inside the application runs {task.function} ({task.schedule})"
+    next_ms = state.cursors[job.uid].next_ms
+    if next_ms == -1:
+        yield "the job has no more slots, or the application has removed it"
+    elif next_ms is not None:
+        yield f"the next slot is {_local_time(job, next_ms)}"
+    if job.definition.namespace not in state.schedulers.values():
+        yield "no scheduler of the application is running"
+    elif next_ms != -1 and is_abandoned(state, job):
+        yield "the process that last had the job has ended; if no other one claims its next slot, it is deleted"
+    yield from _last_slot(state, job)
 
 
 def _heard(state: ClusterState, job: Job) -> dict[str, str]:
@@ -242,6 +260,10 @@ def _next_slot(state: ClusterState, job: Job) -> Iterator[str]:
         yield "the schedule has no more slots"
     else:
         yield from _next_slot_of_schedule(state, job, next_ms)
+    yield from _last_slot(state, job)
+
+
+def _last_slot(state: ClusterState, job: Job) -> Iterator[str]:
     last = last_entry(state, job.uid)
     if last is not None:
         reason = f": {words(last.reason)}" if words(last.reason) else ""

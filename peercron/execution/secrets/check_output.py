@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
-from peercron.core.model.task_kinds import EnvEntry, HttpTask, Reference, SecretSource, Task, TcpTask
+from peercron.core.model.task_kinds import ApplicationTask, EnvEntry, HttpTask, Reference, SecretSource, Task, TcpTask
 from peercron.execution.secrets.env_file import secrets_among
 from peercron.execution.secrets.launch_references import describe_env_file
 from peercron.execution.shepherd.environment import read_env_file
@@ -37,11 +37,11 @@ def without_secrets_of(tasks: Iterable[Task], text: str) -> str:
 
 
 def _env_file(task: Task) -> Reference | None:
-    return None if isinstance(task, HttpTask | TcpTask) else task.env_file
+    return None if isinstance(task, HttpTask | TcpTask | ApplicationTask) else task.env_file
 
 
 def _references(task: Task) -> Iterator[EnvEntry | Reference]:
     if isinstance(task, HttpTask):
         yield from filter(None, (task.url_reference, *(header.reference for header in task.header_references)))
-    elif not isinstance(task, TcpTask):
+    elif not isinstance(task, TcpTask | ApplicationTask):
         yield from (entry for entry in task.env if entry.source is not SecretSource.LITERAL)

@@ -15,7 +15,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.model.slice_mode import is_leaderless
-from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, Task
+from peercron.core.model.task_kinds import ApplicationTask, ClassTask, CommandTask, HttpTask, Task
 from peercron.core.queries.packed_runs import unpack_entry
 from peercron.core.queries.runs import duration_of_last_run
 from peercron.core.reasons import words
@@ -82,6 +82,8 @@ def _settings(job: Job) -> api.JobSettings:
     definition = job.definition
     when = {key: value for key, value in render_trigger(definition.trigger).items() if key in WHEN}
     settings = cast("api.JobSettings", when)
+    if isinstance(definition.task, ApplicationTask):
+        settings["application"] = {"schedule": definition.task.schedule}
     if definition.after:
         settings["after"] = list(definition.after)
     if definition.queue:
@@ -97,6 +99,8 @@ def task_text(task: Task) -> str:
         text = " ".join(f"container {shlex.join((container.image, *container.command))}".split())
     elif isinstance(task, CommandTask):
         text = " ".join(task.shell.split()) or shlex.join(task.argv)
+    elif isinstance(task, ApplicationTask):
+        text = task.function
     elif isinstance(task, HttpTask):
         place = task.url_reference
         text = f"{task.method} {f'(URL from {place.source} {place.value})' if place else shown_address(task.url)}"

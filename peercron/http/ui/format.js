@@ -106,6 +106,7 @@ export function trigger(job) {
   if (job.after) return `after ${job.after.map(short).join(", ")}`;
   if (job.on) return `on ${Object.entries(job.on).map(([key, value]) => `${key} ${value.url?.replace(/(\/\/[^/:]*:)[^/]*@/, "$1***@") || value}`).join(" ")}`;
   if (job.webhook) return "webhook";
+  if (job.application) return job.application.schedule;
   if (job.queue && job.mode !== "queue") return `queue ${job.queue}`;
   return "manual";
 }

@@ -1,0 +1,1 @@
+"""Applies the commands of schedulers inside applications; see `model.application_jobs`."""
