@@ -211,6 +211,7 @@ async def use_shared_data(walk: Walk) -> None:
     await walk.ask("POST /v1/state/many/other:cas", {"if_revision": 0, "value": "1"})
     put = {"method": "PUT", "path": "/v1/state/many/batched", "body": "1"}
     await walk.ask("POST /v1/batch", {"operations": [put] * 1_000})
+    await _walk_application_jobs(walk)
     client = (await walk.ask("POST /v1/clients", {}))["client"]
     await walk.each(f"GET /v1/clients \n POST /v1/clients/{client}:renew \n DELETE /v1/clients/{client}")
     held = {"token": (await walk.ask("POST /v1/locks/many/new:acquire", {"owner": "me"}))["token"]}
@@ -367,3 +368,15 @@ async def test_no_route_holds_the_event_loop(site: Site, size: Size, monkeypatch
     assert not walk.refused
     assert not walk.routes_not_served(), "add a request for each new route to this walk"
     assert [(ms, what) for ms, what in longest if ms > TURN_MS_MAX and what not in ATOMIC] == []
+
+
+async def _walk_application_jobs(walk) -> None:
+    session = await walk.ask("POST /v1/schedulers", {"label": "web-1:7"})
+    job = {"job": "declared"}
+    await walk.ask("POST /v1/application-jobs:declare", job | {"function": "a:b", "schedule": "date", "next_ms": 1})
+    claimed = await walk.ask(
+        "POST /v1/application-jobs:claim", job | session | {"due_ms": 1, "slot_ms": 1, "next_ms": 2}
+    )
+    await walk.ask("POST /v1/application-jobs:finish", session | {"run": claimed["run"], "outcome": "succeeded"})
+    await walk.ask("GET /v1/application-jobs")
+    await walk.ask("POST /v1/application-jobs:withdraw", job)

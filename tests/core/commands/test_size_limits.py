@@ -60,6 +60,7 @@ SAMPLES: tuple[Any, ...] = (
 ELSEWHERE = {
     "AdoptJobs", "ApplyJobs", "Backfill", "CancelFlow", "CancelRun", "DeleteCalendar", "DeleteChannel",
     "DeleteJob", "DeleteKey", "DeletePool",
+    "DeclareJob",
     "DeleteQueue", "FailBack", "ForsakeLock", "PurgeQueue", "PutJob", "ReleaseLock", "ReplayItems",
     "ResumeJob", "RetryFlow", "RevokeToken", "StageJobs", "Uninvite",
 }  # fmt: skip
