@@ -9,9 +9,10 @@ from peercron.version import __version__
 if TYPE_CHECKING:
     from peercron.client import Client, SyncClient
     from peercron.embedded import Node, start_in_thread
-    from peercron.jobs import Job, PlainRunContext, RunContext, cron, every, job, once
+    from peercron.jobs import Call, Job, PlainRunContext, RunContext, cron, every, job, once
 
 __all__ = [
+    "Call",
     "Client",
     "Job",
     "Node",
@@ -30,7 +31,7 @@ __all__ = [
 _MODULE_OF = {
     **dict.fromkeys(("Client", "SyncClient"), "peercron.client"),
     **dict.fromkeys(("Node", "start_in_thread"), "peercron.embedded"),
-    **dict.fromkeys(("Job", "PlainRunContext", "RunContext", "cron", "every", "job", "once"), "peercron.jobs"),
+    **dict.fromkeys(("Call", "Job", "PlainRunContext", "RunContext", "cron", "every", "job", "once"), "peercron.jobs"),
 }
 
 

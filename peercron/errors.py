@@ -14,6 +14,9 @@ PeercronError
 │   ├─ Busy               nothing happened; slow down
 │   ├─ OutcomeUnknown     it may have happened; check before you repeat it
 │   └─ Refused            the cluster or a node refused the request
+├─ CallFailed             the job of a call has failed, and no retry is left
+├─ ResultDropped          the call has succeeded, but its value is not JSON or is too long
+├─ ResultExpired          the result of a call is no longer kept
 ├─ Compacted              a watcher is too far behind and must list the keys again
 ├─ Unreachable            no node could be reached; nothing happened
 ├─ Expelled               this node is no longer a member of its cluster
@@ -176,6 +179,35 @@ class Unreachable(PeercronError):
 
     code = "unreachable"
     retryable = True
+
+
+class CallFailed(PeercronError):
+    """The job of the call has failed, and no retry is left.
+
+    `exception` names the class of the job's exception, like "builtins.ValueError". It and `traceback` are empty if the
+    job raised none, for example after a timeout.
+    """
+
+    code = "call_failed"
+
+    def __init__(self, message: str = "", exception: str = "", traceback: str = "") -> None:
+        self.exception: str = exception
+        self.traceback: str = traceback
+        super().__init__(message)
+        if traceback:
+            self.add_note(f"\nIn the job:\n{traceback.rstrip()}")
+
+
+class ResultDropped(PeercronError):
+    """The call has succeeded, but its value is not JSON or is too long."""
+
+    code = "result_dropped"
+
+
+class ResultExpired(PeercronError):
+    """The result of the call is no longer kept."""
+
+    code = "result_expired"
 
 
 class Compacted(PeercronError):

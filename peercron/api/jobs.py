@@ -119,6 +119,7 @@ JobDefinition = TypedDict(
         "ping_reference": dict[str, AnyJson],
         "ping_also": list[str],
         "keep": dict[str, AnyJson],
+        "keep_result": str,
         "mailto": str,
         "mailfrom": str,
         "concurrency": dict[str, AnyJson],

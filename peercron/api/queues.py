@@ -21,6 +21,7 @@ from peercron.api.field_types import (
     LeaseDuration,
     Number,
     Query,
+    ValueOf,
     as_integer,
     parsed_by,
     whole_number,
@@ -34,6 +35,7 @@ from peercron.core.limits import (
     REPLAYED_MAX,
     VISIBILITY_MS,
 )
+from peercron.core.model.call_results import CallStatus
 from peercron.core.model.tokens import Scope
 from peercron.units import format_duration
 
@@ -167,6 +169,38 @@ class Peeked(TypedDict):
 
     queue: Key
     items: list[PeekedItem]
+
+
+class CallView(TypedDict):
+    """A call: an item that a Python job processes. An expired call has only its queue, its id and its status.
+
+    status: "failed" is final; a call that waits for a retry is "queued"; "expired" means that no result is kept
+    value: the value that the job returned
+    error: why the last attempt has failed; after a success: why the value was dropped; empty: there was no error
+    exception: module and name of the exception with which the call has finally failed; empty: it raised none
+    arguments: the payload of the item; null: it is binary, or longer than 100 KiB
+    run: id of the current or the final run
+    nodes: the node of each attempt that has started
+    started_at: start of the first attempt
+    last_started_at: start of the last attempt
+    expires_at: when the result expires; it is dropped earlier if newer results need its room
+    """
+
+    queue: Key
+    id: Number
+    status: ValueOf[CallStatus]
+    value: Any
+    error: str
+    exception: str
+    traceback: str
+    arguments: Any
+    run: str | None
+    nodes: list[str]
+    put_at: Instant | None
+    started_at: Instant | None
+    last_started_at: Instant | None
+    finished_at: Instant | None
+    expires_at: Instant | None
 
 
 class ItemBody(JsonObject):
@@ -326,6 +360,10 @@ class PeekQuery(Query):
     limit: Annotated[int, Meta(ge=1, le=ITEMS_LISTED_MAX, description="maximum number of items")] = ITEMS_LISTED
 
 
+class CallQuery(Query):
+    wait: Annotated[str, Meta(description="how long to wait for the outcome, like 30s")] = "0s"
+
+
 def _one_payload(schema: dict[str, Any]) -> None:
     schema["oneOf"] = [{"required": ["payload"]}, {"required": ["payload_base64"]}]
 
@@ -358,6 +396,9 @@ PEEK: Final = Endpoint[PeekQuery, Peeked]("peekItems", "GET", f"{_QUEUE}/items",
 PURGE: Final = Endpoint[NoQuery, Purged]("purgeItems", "DELETE", f"{_QUEUE}/items", Scope.DATA)
 GET_ITEM: Final = Endpoint[NoQuery, ItemView](
     "getItem", "GET", _ITEM, Scope.READ, reads=Reads.ONCE, path_parameters=_ID
+)
+GET_CALL: Final = Endpoint[CallQuery, CallView](
+    "getCall", "GET", f"{_ITEM}/result", Scope.READ, reads=Reads.ONCE, path_parameters=_ID, extra_errors=(409,)
 )
 ACK_ITEM: Final = Endpoint[AckBody, Settled]("ackItem", "POST", f"{_ITEM}:ack", Scope.DATA, path_parameters=_ID)
 NACK_ITEM: Final = Endpoint[NackBody, Settled]("nackItem", "POST", f"{_ITEM}:nack", Scope.DATA, path_parameters=_ID)

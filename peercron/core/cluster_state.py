@@ -9,6 +9,7 @@ from peercron.core.command_result import Verdict
 from peercron.core.copy_on_write_table import Table
 from peercron.core.model.alerts import Channel, Notice, Problem, Silence, Streak
 from peercron.core.model.application_jobs import Declaration
+from peercron.core.model.call_results import CallResult, CallResultIndex
 from peercron.core.model.dependencies import Heard
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.event_statistics import Statistics
@@ -288,7 +289,15 @@ class ClusterState:
     schedulers: dict[int, str] = since(4, default_factory=dict)
     #: Session of a scheduler -> id of a live run that it has claimed -> `ClaimRun.due_ms` (absent: none).
     claimed_runs: dict[int, dict[str, int]] = since(4, default_factory=dict)
+    #: Item id -> result of the call. Expired rows stay for a while; see `apply.call_results`.
+    call_results: dict[int, CallResult] = since(4, default_factory=Table)
+    #: Sum of the `weight` of all results.
+    call_results_weight: int = since(4, default=0)
 
+    #: Transient: the order in which results of calls are dropped. None: not computed yet.
+    call_result_index: CallResultIndex | None = field(
+        default=None, compare=False, repr=False, metadata={"transient": True}
+    )
     #: Transient: lookup tables for the workers; see `queries.workers.worker_index`. None: not computed yet.
     worker_index: WorkerIndex | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
     #: Transient: ids of workers whose rows or live attempts changed since this member last looked. None: it serves no
@@ -436,8 +445,8 @@ class ClusterState:
     def notify(self, kind: str, namespace: str, name: str) -> None:
         """Mark a resource as changed, so that the requests that wait for it are woken.
 
-        `kind` is "lock", "queue", "key", "client", "event" (a new event or audit entry) or "waiter" (a waiter was
-        removed from the queue of a lock).
+        `kind` is "lock", "queue", "key", "client", "event" (a new event or audit entry), "waiter" (a waiter was
+        removed from the queue of a lock) or "call" (with the key of a queue and the id of an item that has a result).
         """
         if self.changed_resources is not None:
             self.changed_resources[kind, namespace, name] = None

@@ -316,6 +316,17 @@ DONE_KEYS_KEPT_PER_QUEUE = 10_000
 DONE_KEYS_KEPT = 1_000_000
 #: Largest payload of a queue item that is passed in an environment variable. Linux accepts at most 128 KiB.
 ITEM_VARIABLE_BYTES_MAX = 100 * 1024
+#: How long the result of a call is kept by default, and at most.
+KEEP_RESULT_MS = 3_600_000
+KEEP_RESULT_MS_MAX = 366 * 24 * 3_600_000
+#: Size of all results of calls together. Beyond it, the oldest ones are dropped early.
+CALL_RESULTS_BYTES_MAX = 64 << 20
+#: Memory of a result besides its texts, with its entries in the index.
+CALL_RESULT_OVERHEAD_BYTES = 1_024
+#: How many expired results a new result removes.
+CALL_RESULTS_EXPIRED_AT_ONCE = 100
+#: How many attempts of a call are kept, each as the name of its node.
+CALL_NODES_KEPT = 100
 #: One planning turn starts runs for at most this many queue items: for one job, and for all jobs together.
 TAKEN_PER_JOB_MAX = 32
 TAKEN_PER_PLAN_MAX = 256
@@ -406,5 +417,6 @@ assert NODE_RUNS_MAX_MIN <= NODE_RUNS_MAX <= NODE_RUNS_MAX_MAX
 assert LOCK_DELAY_MS <= LOCK_DELAY_MS_MAX
 assert RESTORE_PART_BYTES_MAX <= RESTORE_BYTES_MAX <= RESTORE_PART_BYTES_MAX * RESTORE_PARTS_MAX
 assert PAYLOAD_PART_BYTES_MAX <= PAYLOAD_BYTES_MAX < PAYLOADS_BYTES_MAX
+assert 100 * (ITEM_VARIABLE_BYTES_MAX + 4 * RESULT_BYTES_MAX) < CALL_RESULTS_BYTES_MAX
 assert ITEM_BYTES_MAX <= RECEIVED_BYTES_MAX <= ITEMS_BYTES_MAX
 assert DONE_KEYS_KEPT // QUEUES_MAX >= 100

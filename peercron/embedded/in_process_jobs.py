@@ -24,6 +24,7 @@ from peercron.execution.attached.records import lock_record
 from peercron.execution.class_work import result_of
 from peercron.execution.output import Output
 from peercron.jobs.cluster_client import ClusterClient, context_from
+from peercron.text.exception_json import exception_json
 from peercron.text.masking import NO_MASK
 
 Message = dict[str, Any]
@@ -278,7 +279,10 @@ class ApplicationJobs:
             async with asyncio.timeout(CLOSE_S):
                 await client.close()
         facts = {"exit_code": ending.exit_code, "was_cancelled": ending.was_cancelled, "is_logged": ending.is_logged}
-        self._end(attempt, outcome, reason, result=result, started_ms=started_ms, **facts)
+        raised = ""
+        if work.get("is_call") and ending.raised is not None:
+            raised = exception_json(ending.raised[0], attempt.mask.text(ending.raised[1]))
+        self._end(attempt, outcome, reason, raised=raised, result=result, started_ms=started_ms, **facts)
 
     def _end(self, attempt: _Attempt, outcome: str, reason: str, **facts: object) -> None:
         tail, error = attempt.finish_output()

@@ -23,7 +23,8 @@ from peercron.embedded.loop_watch import Watched
 from peercron.embedded.run_output import RunOutput
 from peercron.jobs.context import RunContext
 from peercron.jobs.job_class import Job, describe_error, perform
-from peercron.jobs.tracebacks import format_traceback, own_frames
+from peercron.jobs.tracebacks import IS_LOGGED, format_traceback, own_frames
+from peercron.text.exception_json import class_path
 
 #: If a cancelled job has not ended after this time, the application's log and the run's output say so.
 CANCEL_S: Final = 1.0
@@ -44,6 +45,8 @@ class Ending(NamedTuple):
     was_cancelled: bool = False
     #: True: the application's log has the failure.
     is_logged: bool = False
+    #: The class path and the traceback of the exception that it raised. None: it raised none.
+    raised: tuple[str, str] | None = None
 
 
 class JobRunner:
@@ -120,9 +123,11 @@ class JobRun:
             exit_code = error.code or 0
             if exit_code == 0 or exit_code in self._success_codes:
                 return Ending(exit_code=exit_code, was_cancelled=was_cancelled)
-        self._write(format_traceback(error))
-        self._log_failure(self._failure or describe_error(error), error)
-        return Ending(None, describe_error(error), exit_code, was_cancelled, is_logged=True)
+        self._write(traceback := format_traceback(error))
+        if not vars(error).get(IS_LOGGED):
+            self._log_failure(self._failure or describe_error(error), error)
+        raised = class_path(error), traceback
+        return Ending(None, describe_error(error), exit_code, was_cancelled, is_logged=True, raised=raised)
 
     def _log_failure(self, reason: str, error: BaseException | None) -> None:
         facts = self._context.facts

@@ -32,6 +32,7 @@ from peercron.jobs import class_loader
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.jobs.job_class import Job, describe_error, perform
 from peercron.jobs.tracebacks import format_traceback
+from peercron.text.exception_json import class_path
 
 #: Exit codes of a worker.
 CANCELLED = 128 + signal.SIGTERM
@@ -99,6 +100,8 @@ def main(modules: list[str]) -> NoReturn:
         code = _exit_code(stop)
     except BaseException as error:  # noqa: BLE001 - whatever the job raised is the reason for its failure
         sys.stderr.write(format_traceback(error))
+        if assignment["work"].get("is_call"):
+            shepherd.send(raised=class_path(error), traceback=format_traceback(error))
         shepherd.send(failed=describe_error(error))
     _exit(code)
 

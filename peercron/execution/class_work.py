@@ -7,7 +7,8 @@ from base64 import b64encode
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from peercron.execution.flow_result_files import encode_result
+from peercron.execution.flow_result_files import TOO_DEEP, encode_result
+from peercron.text.json_conversion import to_json
 
 if TYPE_CHECKING:
     from peercron.core.model.task_kinds import ClassTask
@@ -29,6 +30,8 @@ def work_of(spec: AttemptSpec, task: ClassTask, *, ca: str, now_ms: int) -> dict
         work |= {"payload": b64encode(spec.payload).decode(), "payload_type": spec.payload_type}
     if spec.results is not None:
         work["results"] = json.loads(spec.results)
+    if spec.is_call:
+        work["is_call"] = True
     return work
 
 
@@ -38,9 +41,25 @@ def result_of(returned: object, work: Mapping[str, Any]) -> tuple[str, str]:
     >>> result_of({"rows": 5}, {"results": {}}), result_of({"rows": 5}, {})
     (('{"rows":5}', ''), ('', ''))
     """
+    if work.get("is_call"):
+        return value_json(returned)
     if "results" not in work or not isinstance(returned, dict):
         return "", ""
     try:
         return encode_result(returned), ""
     except (TypeError, ValueError, RecursionError) as error:
         return "", str(error)
+
+
+def value_json(returned: object) -> tuple[str, str]:
+    """Return (the value of a call as JSON, ""), or ("", why it is dropped). No value fails its run.
+
+    >>> value_json({1, 2}), value_json(float("nan"))[0]
+    (('[1,2]', ''), '')
+    """
+    try:
+        return encode_result(to_json(returned)), ""
+    except RecursionError:
+        return "", TOO_DEEP
+    except Exception as error:  # noqa: BLE001 - reading a value may run code of the job
+        return "", str(error) or type(error).__name__

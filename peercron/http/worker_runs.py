@@ -29,7 +29,7 @@ IN_NAMESPACE: Final[Endpoints] = frozenset(
         *(shared_state.DELETE, locks.GET, locks.ACQUIRE, locks.RENEW, locks.RELEASE),
         *(queues.GET, queues.PUT, queues.DELETE, queues.PUT_ITEM, queues.PEEK, queues.PURGE, queues.GET_ITEM),
         *(queues.RECEIVE, queues.REPLAY, queues.ACK, queues.NACK, queues.EXTEND),
-        *(queues.ACK_ITEM, queues.NACK_ITEM, queues.EXTEND_ITEM),
+        *(queues.ACK_ITEM, queues.NACK_ITEM, queues.EXTEND_ITEM, queues.GET_CALL),
     }
 )
 #: Routes whose parameter `name` may begin with a namespace.

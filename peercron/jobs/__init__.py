@@ -17,12 +17,14 @@ run outside the node's process.
 
 from __future__ import annotations
 
+from peercron.jobs.calls import Call
 from peercron.jobs.context import Facts, PlainRunContext, Reach, RunContext
 from peercron.jobs.functions import AnyJob, JobFunction, cron, every, job, once
 from peercron.jobs.job_class import Job, perform
 
 __all__ = [
     "AnyJob",
+    "Call",
     "Facts",
     "Job",
     "JobFunction",

@@ -60,6 +60,7 @@ LATER_KEYS: dict[str, Callable[[Any], bool]] = {
     "not_after": lambda value: isinstance(value, str | date) and bool(_YEAR.search(str(value))),
     "exit_codes": lambda value: isinstance(value, dict) and not {"success", "retry", "no_retry"}.isdisjoint(value),
     "lost_after": lambda value: isinstance(value, str | timedelta),
+    "keep_result": lambda value: isinstance(value, str | timedelta),
     "shards": lambda value: type(value) is int,
     "workers": lambda value: (
         (isinstance(value, str) and not value.isdecimal())

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import functools
 import inspect
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from datetime import date, datetime, timedelta
 from difflib import get_close_matches
-from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
 
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
+from peercron.jobs.calls import Call, Options, check_size, own_queues
 from peercron.jobs.context import PlainRunContext, RunContext
 from peercron.jobs.job_class import Job, name_of
+from peercron.jobs.keys import JobKeys, OnceKeys
 from peercron.text.json_conversion import from_json
 from peercron.units import Duration
 
@@ -20,6 +22,10 @@ P = ParamSpec("P")
 Q = ParamSpec("Q")
 R = TypeVar("R", covariant=True)
 T = TypeVar("T")
+#: The result of a call.
+V = TypeVar("V", covariant=True)
+#: The return type of an `async def`.
+Awaited = Coroutine[Any, Any, T]
 #: Any function. Its arguments are checked when the job runs.
 Run = Callable[..., Any]
 #: A parameter without an annotation has the type of its default, if this type is listed here.
@@ -33,9 +39,38 @@ class ArgumentError(TypeError):
     """The params of a run do not fit the function. Users see the message without a traceback."""
 
 
-class JobFunction(Protocol[P, Q, R]):
-    """A job class that a decorator has made from a function. It can still be called like the function."""
+class Caller(Protocol[Q, V]):
+    """A job with the options of `using`. All arguments of these methods are the function's."""
 
+    async def enqueue(self, *args: Q.args, **kwargs: Q.kwargs) -> Call[V]: ...
+
+    def enqueue_sync(self, *args: Q.args, **kwargs: Q.kwargs) -> Call[V]: ...
+
+
+class _Callee(Protocol[Q, V]):
+    """The methods that put calls into the queue of a job. `CallableClass` describes them."""
+
+    # If a call has `delay` or `key`, type checkers cannot check the arguments that are meant for the function.
+    @overload
+    async def enqueue(self, *args: Q.args, **kwargs: Q.kwargs) -> Call[V]: ...
+    @overload
+    async def enqueue(self, *, delay: Duration, key: str | None = None, **arguments: object) -> Call[V]: ...
+    @overload
+    async def enqueue(self, *, key: str, **arguments: object) -> Call[V]: ...
+
+    @overload
+    def enqueue_sync(self, *args: Q.args, **kwargs: Q.kwargs) -> Call[V]: ...
+    @overload
+    def enqueue_sync(self, *, delay: Duration, key: str | None = None, **arguments: object) -> Call[V]: ...
+    @overload
+    def enqueue_sync(self, *, key: str, **arguments: object) -> Call[V]: ...
+
+    def using(self, *, delay: Duration | None = None, key: str | None = None, priority: int = 0) -> Caller[Q, V]: ...
+
+    def get_call(self, id_: int, /) -> Call[V]: ...
+
+
+class _Function(Protocol[P, R]):
     #: Name of the function.
     __name__: str
 
@@ -43,13 +78,13 @@ class JobFunction(Protocol[P, Q, R]):
         """Call the function here and now."""
         ...
 
-    # If a call has `delay` or `key`, type checkers cannot check the arguments that are meant for the function.
-    @overload
-    async def enqueue(self, *args: Q.args, **kwargs: Q.kwargs) -> int: ...
-    @overload
-    async def enqueue(self, *, delay: Duration, key: str | None = None, **arguments: object) -> int: ...
-    @overload
-    async def enqueue(self, *, key: str, **arguments: object) -> int: ...
+
+class JobFunction(_Function[P, R], _Callee[Q, Any], Protocol[P, Q, R]):
+    """A job class that a decorator has made from a function. It can still be called like the function."""
+
+
+class QueueFunction(_Function[P, R], _Callee[Q, V], Protocol[P, Q, R, V]):
+    """A JobFunction of `@job`. Its calls have results of the type V, also if the function returns a coroutine."""
 
 
 class Decorator(Protocol):
@@ -65,6 +100,31 @@ class Decorator(Protocol):
     ) -> JobFunction[Concatenate[PlainRunContext, Q], Q, T]: ...
     @overload
     def __call__(self, function: Callable[P, T], /) -> JobFunction[P, P, T]: ...
+
+
+class QueueDecorator(Protocol):
+    """Turns a function into a job with a queue."""
+
+    @overload
+    def __call__(
+        self, function: Callable[Concatenate[RunContext, Q], Awaited[T]], /
+    ) -> QueueFunction[Concatenate[RunContext, Q], Q, Awaited[T], T]: ...
+    @overload
+    def __call__(
+        self, function: Callable[Concatenate[PlainRunContext, Q], Awaited[T]], /
+    ) -> QueueFunction[Concatenate[PlainRunContext, Q], Q, Awaited[T], T]: ...
+    @overload
+    def __call__(self, function: Callable[Q, Awaited[T]], /) -> QueueFunction[Q, Q, Awaited[T], T]: ...
+    @overload
+    def __call__(
+        self, function: Callable[Concatenate[RunContext, Q], T], /
+    ) -> QueueFunction[Concatenate[RunContext, Q], Q, T, T]: ...
+    @overload
+    def __call__(
+        self, function: Callable[Concatenate[PlainRunContext, Q], T], /
+    ) -> QueueFunction[Concatenate[PlainRunContext, Q], Q, T, T]: ...
+    @overload
+    def __call__(self, function: Callable[Q, T], /) -> QueueFunction[Q, Q, T, T]: ...
 
 
 #: A job in Python code: a class, or a decorated function.
@@ -92,36 +152,91 @@ class CallableClass(type):
         created: Job = super().__call__()
         return created
 
-    async def enqueue(cls, *args: object, delay: Duration | None = None, key: str | None = None, **more: object) -> int:
-        """Put an item with these arguments into the job's queue, and return the item's id.
+    async def enqueue(
+        cls, /, *args: object, delay: Duration | None = None, key: str | None = None, **more: object
+    ) -> Call[Any]:
+        """Put a call with these arguments into the job's queue, and return it when the cluster has stored it.
 
-        A node then calls the function with the arguments, soon or after `delay`. `key` prevents duplicates: nothing is
-        added if an item with the same key is in the queue or was recently acknowledged.
+        A node then calls the function with the arguments. `using` describes `delay` and `key`.
 
-        This method works anywhere a `Client` works.
+        This method works anywhere a `Client` works, and in a LocalCluster.
 
         Raises:
             TypeError: the job has no queue, or the function does not take these arguments.
             ValueError: the arguments are longer than ITEM_VARIABLE_BYTES_MAX as JSON.
         """
-        from peercron.client import Client
-        from peercron.client.request_encoding import as_json
+        return await _with_keywords(cls, args, more, Options(delay=delay, key=key)).enqueue(*args, **more)
 
-        queue = getattr(cls, "queue", None)
-        if not isinstance(queue, str):
-            raise TypeError(
-                f"{cls.__name__} has no queue: decorate it with @peercron.job, or start it with `peercron job run`"
-            )
-        arguments = _bind(cls._function, args, more)
-        for name, value in (("delay", delay), ("key", key)):
-            if value is not None and name not in arguments and name in inspect.signature(cls._function).parameters:
-                advice = f"pass the parameter {name} of {cls.__name__} by its position"
-                raise TypeError(f"{name}=… belongs to `enqueue` itself: {advice}")
-        if (size := len(as_json(arguments))) > ITEM_VARIABLE_BYTES_MAX:
-            advice = "keep long data elsewhere, and pass its name"
-            raise ValueError(f"{cls.__name__}: {size} bytes of arguments; at most {ITEM_VARIABLE_BYTES_MAX}: {advice}")
-        async with Client() as client:
-            return await client.queue(queue).put(arguments, delay=delay, key=key)
+    def enqueue_sync(
+        cls, /, *args: object, delay: Duration | None = None, key: str | None = None, **more: object
+    ) -> Call[Any]:
+        """Put a call into the job's queue, and block until the cluster has stored it; see `enqueue`."""
+        return _with_keywords(cls, args, more, Options(delay=delay, key=key)).enqueue_sync(*args, **more)
+
+    def using(cls, *, delay: Duration | None = None, key: str | None = None, priority: int = 0) -> CallerWithOptions:
+        """Return an object whose `enqueue` and `enqueue_sync` have these options.
+
+        Args:
+            delay: the call starts after this time at the earliest.
+            key: prevents duplicates. If a call with this key is in the queue or has recently ended, it is returned.
+            priority: calls with a larger number start first.
+        """
+        return CallerWithOptions(cls, Options(delay=delay, key=key, priority=priority))
+
+    def get_call(cls, id_: int, /) -> Call[Any]:
+        """Return the call of this job that has this id, for example in another request or process."""
+        return Call.of(id_, _queue_of(cls), cls._returned_value)
+
+    def _returned_value(cls, value: object) -> object:
+        """Convert JSON to the type that the function is annotated to return. JSON that does not fit stays as it is."""
+        hint = inspect.signature(cls._function).return_annotation
+        returned = inspect.Parameter("returned", inspect.Parameter.KEYWORD_ONLY, annotation=hint)
+        try:
+            return from_json(value, _type_of(cls._function, returned), cls.__name__)
+        except TypeError:
+            return value
+
+
+class CallerWithOptions:
+    """Implements `Caller`."""
+
+    def __init__(self, kind: CallableClass, options: Options) -> None:
+        self._kind, self._options, self._queue = kind, options, _queue_of(kind)
+
+    async def enqueue(self, /, *args: object, **named: object) -> Call[Any]:
+        arguments = self._arguments(args, named)
+        return self._kind.get_call(await own_queues().put(self._queue, arguments, self._options))
+
+    def enqueue_sync(self, /, *args: object, **named: object) -> Call[Any]:
+        return self._kind.get_call(own_queues().put_sync(self._queue, self._arguments(args, named), self._options))
+
+    def _arguments(self, args: tuple[object, ...], named: dict[str, object]) -> dict[str, object]:
+        arguments = _bind(self._kind._function, args, named)  # noqa: SLF001 - hidden from users, not from this module
+        check_size(self._kind.__name__, arguments)
+        return arguments
+
+
+def _with_keywords(
+    kind: CallableClass, args: tuple[object, ...], named: dict[str, object], options: Options
+) -> CallerWithOptions:
+    """Return the caller for options that were given among the arguments. Raises TypeError if one is ambiguous."""
+    caller, function = CallerWithOptions(kind, options), kind._function  # noqa: SLF001
+    for name, value in (("delay", options.delay), ("key", options.key)):
+        is_parameter = value is not None and name in inspect.signature(function).parameters
+        if is_parameter and name not in _bind(function, args, named):
+            advice = f"pass the parameter {name} of {kind.__name__} by its position, or after `.using()`"
+            raise TypeError(f"{name}=… belongs to `enqueue` itself: {advice}")
+    return caller
+
+
+def _queue_of(kind: CallableClass) -> str:
+    """Return the key of a job's queue. A name without a namespace belongs to the namespace of the job."""
+    queue = getattr(kind, "queue", None)
+    if not isinstance(queue, str):
+        raise TypeError(
+            f"{kind.__name__} has no queue: decorate it with @peercron.job, or start it with `peercron job run`"
+        )
+    return queue if "/" in queue else f"{getattr(kind, 'namespace', 'default')}/{queue}"
 
 
 class FunctionJob(Job, metaclass=CallableClass):
@@ -130,7 +245,7 @@ class FunctionJob(Job, metaclass=CallableClass):
     abstract = True
 
 
-def cron(expression: str, *, tz: str | None = None, **keys: object) -> Decorator:
+def cron(expression: str, *, tz: str | None = None, **keys: Unpack[JobKeys]) -> Decorator:
     """Turn a function into a job that runs when a cron expression matches. `keys` are further keys of jobs.toml.
 
     @cron("0 2 * * *", tz="Europe/Berlin")
@@ -140,7 +255,7 @@ def cron(expression: str, *, tz: str | None = None, **keys: object) -> Decorator
     return _decorator(schedule=expression, **_with_zone(tz, keys))
 
 
-def every(period: Duration, *, tz: str | None = None, **keys: object) -> Decorator:
+def every(period: Duration, *, tz: str | None = None, **keys: Unpack[JobKeys]) -> Decorator:
     """Turn a function into a job that runs at a fixed interval, as in `@every("30s")`.
 
     `period` may also be a timedelta or a number of seconds. `keys` are further keys of jobs.toml.
@@ -150,7 +265,7 @@ def every(period: Duration, *, tz: str | None = None, **keys: object) -> Decorat
     return _decorator(every=given, **_with_zone(tz, keys))
 
 
-def once(at: datetime | str, *, tz: str | None = None, **keys: object) -> Decorator:
+def once(at: datetime | str, *, tz: str | None = None, **keys: Unpack[OnceKeys]) -> Decorator:
     """Turn a function into a job that runs once. `keys` are further keys of jobs.toml.
 
     `at` is a datetime, or text like "2026-12-01T10:00:00Z". If it has no offset, it is a local time in the zone `tz`.
@@ -160,15 +275,25 @@ def once(at: datetime | str, *, tz: str | None = None, **keys: object) -> Decora
 
 
 @overload
-def job(function: None = None, /, **keys: object) -> Decorator: ...
+def job(function: None = None, /, **keys: Unpack[JobKeys]) -> QueueDecorator: ...
 @overload
-def job(function: Callable[Concatenate[RunContext, Q], T], /) -> JobFunction[Concatenate[RunContext, Q], Q, T]: ...
+def job(
+    function: Callable[Concatenate[RunContext, Q], Awaited[T]], /
+) -> QueueFunction[Concatenate[RunContext, Q], Q, Awaited[T], T]: ...
+@overload
+def job(
+    function: Callable[Concatenate[PlainRunContext, Q], Awaited[T]], /
+) -> QueueFunction[Concatenate[PlainRunContext, Q], Q, Awaited[T], T]: ...
+@overload
+def job(function: Callable[Q, Awaited[T]], /) -> QueueFunction[Q, Q, Awaited[T], T]: ...
+@overload
+def job(function: Callable[Concatenate[RunContext, Q], T], /) -> QueueFunction[Concatenate[RunContext, Q], Q, T, T]: ...
 @overload
 def job(
     function: Callable[Concatenate[PlainRunContext, Q], T], /
-) -> JobFunction[Concatenate[PlainRunContext, Q], Q, T]: ...
+) -> QueueFunction[Concatenate[PlainRunContext, Q], Q, T, T]: ...
 @overload
-def job(function: Callable[P, T], /) -> JobFunction[P, P, T]: ...
+def job(function: Callable[Q, T], /) -> QueueFunction[Q, Q, T, T]: ...
 def job(function: Run | None = None, /, **keys: object) -> object:
     """Turn a function into a job without a schedule. It runs when `enqueue` or `peercron job run` starts it.
 
@@ -178,7 +303,7 @@ def job(function: Run | None = None, /, **keys: object) -> object:
     await send_mail.enqueue(to="ops@example.org")
     """
     if function is None:
-        return functools.partial(job, **keys)
+        return functools.partial(cast("Run", job), **keys)
     kind: Any = _decorator(**keys)(function)
     if not hasattr(kind, "queue"):
         kind.queue = name_of(kind)
@@ -191,8 +316,8 @@ def _check_is_called(decorator: str, argument: object, example: str) -> None:
         raise TypeError(f"@{decorator} needs to know when the job runs: write @{decorator}({example})")
 
 
-def _with_zone(tz: str | None, keys: dict[str, object]) -> dict[str, object]:
-    return keys if tz is None else keys | {"timezone": tz}
+def _with_zone(tz: str | None, keys: Mapping[str, object]) -> Mapping[str, object]:
+    return keys if tz is None else {**keys, "timezone": tz}
 
 
 def _decorator(**keys: object) -> Decorator:

@@ -8,6 +8,8 @@ from typing import Final
 
 from peercron.jobs.functions import ArgumentError
 
+#: An exception with this attribute is in the application's log already, and is not logged again.
+IS_LOGGED: Final = "peercron_is_logged"
 #: Modules that are left out at the start of a traceback.
 _INTERNAL: Final = ("peercron.", "asyncio.", "concurrent.futures.", "importlib", "_frozen_importlib")
 

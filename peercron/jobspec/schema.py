@@ -473,6 +473,15 @@ class JobTable(Table):
             "history, and `output` overrides --keep-output"
         ),
     ] = msgspec.field(default_factory=KeepTable)
+    keep_result: Annotated[
+        str | None,
+        Key(
+            "how long the result of a call is kept; default: 1h",
+            duration=True,
+            tasks=("class",),
+            stored_as="keep_result_ms",
+        ),
+    ] = None
     mailto: str | None = None
     mailfrom: str | None = None
     concurrency: ConcurrencyTable = msgspec.field(default_factory=ConcurrencyTable)

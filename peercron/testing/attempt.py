@@ -11,22 +11,27 @@ from typing import Any
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import Checkpoint
+from peercron.core.model.flows import RESULT_DROPPED
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.names import RESULTS_MISSING
 from peercron.core.placement.shard_actions import does_work_of_slot, holder_of
+from peercron.core.queries.calls import keep_result_ms
 from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.queries.incoming_payloads import payload_of
 from peercron.core.queries.local_slots import local_slot
 from peercron.core.queries.queue_item_runs import item_facts
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.errors import LeaseLost, Refused
+from peercron.execution.class_work import value_json
 from peercron.execution.flow_result_files import encode_result
 from peercron.execution.reasons import timed_out
 from peercron.jobs import Facts, Job, RunContext, perform
 from peercron.jobs.context import payload_value
 from peercron.jobs.job_class import describe_error
+from peercron.jobs.tracebacks import format_traceback
 from peercron.testing.client import BlockingProxy, ClusterAccess, LocalClient
+from peercron.text.exception_json import class_path, exception_json
 
 
 def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) -> Facts:
@@ -67,7 +72,7 @@ class AttemptEnd:
     outcome: AttemptState
     reason: str = ""
     error: BaseException | None = None
-    #: The result that the attempt returned for later steps of its flow, as JSON. Empty: none.
+    #: See `AttemptFinished.result`.
     result: str = ""
 
 
@@ -89,6 +94,7 @@ class LocalAttempt:
         self.facts = facts
         #: The id of this run. In mode contend, `facts.run_id` can be an id that all runs of the slot share.
         self.run_id: str = holder_of(cluster.state, facts.run_id, facts.token)
+        self._is_call = keep_result_ms(cluster.state, cluster.state.runs[self.run_id]) > 0
         self._kind, self._timeout_s = kind, timeout_ms / 1_000
         self._cluster, self._on_checkpoint, self._on_end = cluster, on_checkpoint, on_end
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -133,7 +139,7 @@ class LocalAttempt:
             self._task.cancel()
 
     def _finish(self, task: asyncio.Task[Any]) -> None:
-        self._on_end(self, self._forced_end or _own_end(task))
+        self._on_end(self, self._forced_end or _own_end(task, is_call=self._is_call))
 
     async def checkpoint(self, data: str) -> None:
         """Store a checkpoint; see `jobs.context.Reach`."""
@@ -149,7 +155,7 @@ class LocalAttempt:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
 
-def _own_end(task: asyncio.Task[Any]) -> AttemptEnd:
+def _own_end(task: asyncio.Task[Any], *, is_call: bool) -> AttemptEnd:
     if task.cancelled():
         return AttemptEnd(AttemptState.FAILED, "CancelledError", asyncio.CancelledError())
     error = task.exception()
@@ -158,8 +164,14 @@ def _own_end(task: asyncio.Task[Any]) -> AttemptEnd:
         if isinstance(returned, SystemExit) and returned.code:
             code = returned.code if isinstance(returned.code, int) else 1
             return AttemptEnd(AttemptState.FAILED, f"exit code {code}", returned)
-        return _success(returned)
-    return AttemptEnd(AttemptState.FAILED, describe_error(error), error)
+        return _success_of_call(returned) if is_call else _success(returned)
+    raised = exception_json(class_path(error), format_traceback(error)) if is_call else ""
+    return AttemptEnd(AttemptState.FAILED, describe_error(error), error, raised)
+
+
+def _success_of_call(returned: Any) -> AttemptEnd:
+    value, dropped = value_json(None if isinstance(returned, SystemExit) else returned)
+    return AttemptEnd(AttemptState.SUCCEEDED, dropped and RESULT_DROPPED + dropped, result=value)
 
 
 def _success(returned: Any) -> AttemptEnd:

@@ -47,10 +47,12 @@ from peercron.core.reconciler.attempts import (
 from peercron.errors import JobNotFound
 from peercron.errors import Refused as RefusedError
 from peercron.jobs import AnyJob, Job, class_loader
+from peercron.jobs.calls import LOCAL_QUEUES
 from peercron.jobspec.parse import read_job
 from peercron.testing.attempt import AttemptEnd, LocalAttempt, facts_of
 from peercron.testing.client import decoded
 from peercron.testing.outcome import FlowOutcome, Outcome, flow_outcome, outcome_of
+from peercron.testing.queues import LocalQueues
 from peercron.testing.virtual_time_loop import VirtualLoop
 from peercron.text.json_conversion import StoredValue, to_json, to_param
 from peercron.units import Duration
@@ -68,7 +70,8 @@ class LocalCluster:
         cluster.advance("1d")
         assert [run.state for run in cluster.runs("nightly-report")] == ["succeeded"]
 
-    The cluster has an event loop of its own, so use it in a plain `def test…`, not in an `async def`.
+    The cluster has an event loop of its own, so use it in a plain `def test…`, not in an `async def`. While it is
+    open, it gets all calls of `enqueue` in this process. Waiting for a result lets its time pass.
 
     Args:
         jobs: the job classes. Their attributes define the jobs, as in a real cluster.
@@ -101,6 +104,8 @@ class LocalCluster:
             self._add_job(kind)
         self._planner = Planner(self.state)
         self._loop = VirtualLoop(self._clock)  # created last, so that an error above leaves no loop open
+        self._queues = LocalQueues(self, self._loop, self._clock, self._run_until)
+        LOCAL_QUEUES.append(self._queues)
 
     def __enter__(self) -> LocalCluster:
         return self
@@ -118,6 +123,8 @@ class LocalCluster:
         if tasks:
             self._loop.run_until_complete(asyncio.gather(*tasks, return_exceptions=True))
         self._loop.close()
+        if self._queues in LOCAL_QUEUES:
+            LOCAL_QUEUES.remove(self._queues)
 
     # Methods that tests call.
 

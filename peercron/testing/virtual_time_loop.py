@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import selectors
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Executor
+from contextlib import contextmanager
 from typing import Any, Final, TypeVar, TypeVarTuple
 
 from peercron.clock import ManualClock
@@ -90,6 +91,15 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         is_idle = self.create_future()
         self._virtual_selector.on_idle.append(lambda: is_idle.set_result(None))
         await is_idle
+
+    @contextmanager
+    def while_thread_waits(self) -> Iterator[None]:
+        """Let the clock advance although a thread runs, because this thread waits for a task of the loop."""
+        self._virtual_selector.threads -= 1
+        try:
+            yield
+        finally:
+            self._virtual_selector.threads += 1
 
     def run_in_executor(self, executor: Executor | None, func: Callable[[*Ts], T], *args: *Ts) -> asyncio.Future[T]:
         work = super().run_in_executor(executor, func, *args)

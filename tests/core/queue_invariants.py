@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import CALL_RESULTS_BYTES_MAX
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.runs import RunState
 
 
 def queue_violations(state: ClusterState) -> Iterator[str]:
     """Yield a sentence for each violation."""
-    for check in (_items, _deliveries, _groups, _posted):
+    for check in (_items, _deliveries, _groups, _posted, _call_results):
         yield from check(state)
 
 
@@ -39,6 +40,22 @@ def _items(state: ClusterState) -> Iterator[str]:
             yield f"two items of {key} have the same unique key"
     if any(key not in state.queues or not keys for key, keys in state.done_keys.items()):
         yield "`done_keys` has a queue that does not exist, or has no keys"
+
+
+def _call_results(state: ClusterState) -> Iterator[str]:
+    """The results of calls stay within their limit, their index is complete, and a succeeded call has no item."""
+    rows, index = state.call_results, state.call_result_index
+    if not sum(row.weight for row in rows.values()) == state.call_results_weight <= CALL_RESULTS_BYTES_MAX:
+        yield "`call_results_weight` does not match the results, or is above its limit"
+    if index is not None and not len(index.by_age) == len(index.by_expiry) == len(rows):
+        yield "the index of the results does not match them"
+    if rows and state.level < 4:
+        yield "results of calls are kept below feature level 4"
+    for id_, row in rows.items():
+        if id_ > state.last_place or (row.succeeded and id_ in state.items.get(row.queue, ())):
+            yield f"call {id_} has a result, but was never put, or has succeeded and is still in its queue"
+        if not row.put_ms <= row.finished_ms < row.expires_ms or not (row.succeeded or row.reason):
+            yield f"the result of call {id_} has times out of order, or a failure without a reason"
 
 
 def _deliveries(state: ClusterState) -> Iterator[str]:

@@ -91,6 +91,7 @@ from peercron.core.model.policies import (
 )
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.slice_mode import SliceEntry, is_leaderless
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import (
     AtTrigger,
@@ -139,7 +140,12 @@ def some_definition(dice: Random) -> Definition:
     after = dice.choice(((), (), (), (), ("default/x",), ("default/x", "default/y")))
     if dice.random() < 0.15:
         concurrency = Concurrency(dice.choice((1, 2, 0)))
-        return definition(dice.choice(JOBS), trigger=ManualTrigger(), queue="default/q", concurrency=concurrency)
+        consumer = definition(dice.choice(JOBS), trigger=ManualTrigger(), queue="default/q", concurrency=concurrency)
+        if consumer.name == JOBS[0]:
+            return consumer
+        return replace(
+            consumer, task=ClassTask("shop:mail"), keep_result_ms=2 * SECOND if concurrency.per_node > 1 else None
+        )
     if dice.random() < 0.1:
         return _queue_mode_definition(dice)
     some = definition(

@@ -44,6 +44,7 @@ ROUTES_BY_SCOPE = {
         | GET /v1/jobs/{name}/explain | GET /v1/jobs/{name}/ledger | GET /v1/jobs/{name}/next | GET /v1/jobs/{name}/runs
         | GET /v1/locks | GET /v1/locks/{namespace}/{name} | GET /v1/members | GET /v1/pools | GET /v1/pools/{name}
         | GET /v1/queues | GET /v1/queues/{namespace}/{name} | GET /v1/queues/{namespace}/{name}/items
+        | GET /v1/queues/{namespace}/{name}/items/{id}/result
         | GET /v1/queues/{namespace}/{name}/items/{id} | GET /v1/runs | GET /v1/runs/{id} | GET /v1/runs/{id}/log
         | GET /v1/runs/{id}/payload | GET /v1/flows | GET /v1/flows/{id}
         | GET /v1/alerts | GET /v1/channels | GET /v1/workers | GET /v1/workers/{name} | GET /v1/runs/{id}/shards

@@ -225,6 +225,7 @@ async def use_shared_data(walk: Walk) -> None:
         received = await walk.ask(f"POST {queue}:receive", {"max": 100})
         item, held = f"{queue}/items/{received['items'][0]['id']}", {"token": received["token"]}
         await walk.ask(f"GET {item}")
+        await walk.ask(f"GET {item}/result")
         await walk.ask(f"POST {item}:{action}", held)
         await walk.ask(f"POST {queue}:{action}", held)
     await walk.ask(f"POST {queue}:replay")

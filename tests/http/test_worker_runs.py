@@ -31,6 +31,7 @@ OPEN_TO_RUNS = """
     | GET /v1/queues/{namespace}/{name} | PUT /v1/queues/{namespace}/{name} | DELETE /v1/queues/{namespace}/{name}
     | GET /v1/queues/{namespace}/{name}/items | POST /v1/queues/{namespace}/{name}/items
     | DELETE /v1/queues/{namespace}/{name}/items | GET /v1/queues/{namespace}/{name}/items/{id}
+    | GET /v1/queues/{namespace}/{name}/items/{id}/result
     | POST /v1/queues/{namespace}/{name}/items/{id}:ack | POST /v1/queues/{namespace}/{name}/items/{id}:nack
     | POST /v1/queues/{namespace}/{name}/items/{id}:extend | POST /v1/queues/{namespace}/{name}:ack
     | POST /v1/queues/{namespace}/{name}:nack | POST /v1/queues/{namespace}/{name}:extend

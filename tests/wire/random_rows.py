@@ -308,6 +308,7 @@ COMMANDS: tuple[commands.Command, ...] = (
     ExpireAttempt("12/2000", 77, 7),
     SuspectSession("h:7400", 8, True),
     PutJob(dataclasses.replace(CALL, lost_after_ms=0)),
+    PutJob(dataclasses.replace(CALL, keep_result_ms=0)),
     EndRuns("ab12", 200),
     PutJob(
         dataclasses.replace(CALL, task=task_kinds.CommandTask(container=Container("app:1", ("sync",), "", ("/a:/b",))))

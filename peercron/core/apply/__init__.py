@@ -108,7 +108,7 @@ def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
         state.queue_indexes.clear()
         state.ended.clear()
         state.rewired.clear()
-        state.flow_graph = None
+        state.flow_graph = state.call_result_index = None
         state.internal_error = error
         return Refused(state.index, Refusal.INTERNAL, type(error).__name__)
     return in_level(verdict, level)

@@ -29,6 +29,7 @@ from peercron.core.placement.missing_job_classes import add_missing_class, class
 from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL
 from peercron.core.placement.shard_actions import at_barrier, does_work_of_slot, substitute_for
 from peercron.core.queries import retries
+from peercron.core.queries.calls import keep_result_ms
 from peercron.core.queries.capacity import count_as_started, release
 from peercron.core.queries.counted_shards import find_for_report
 from peercron.core.queries.member_names_and_sessions import find_node
@@ -128,7 +129,7 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
             output_tail=clipped(command.output_tail),
             cpu_ms=command.cpu_ms,
             peak_bytes=command.peak_bytes,
-            result=command.result if len(command.result) <= RESULT_BYTES_MAX else "",
+            result=_result_for_flow(state, run, command),
         ),
     )
     if command.outcome is AttemptState.LOST:
@@ -140,13 +141,23 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
     else:
         # A cancelled run keeps the reason of the cancel request. The node does not know that reason.
         asked = run.cancel_requested and command.outcome is AttemptState.CANCELLED
-        finish = return_item_of_run if run.posted and command.outcome in retries.FAILURES else end
-        finish(state, run, OUTCOMES[command.outcome], run.reason if asked else reason)
+        if run.posted and command.outcome in retries.FAILURES:
+            return_item_of_run(state, run, OUTCOMES[command.outcome], reason)
+        else:
+            end(state, run, OUTCOMES[command.outcome], run.reason if asked else reason, command.result)
     if attempt.member in state.workers:  # otherwise the job's next run would get the room before those that wait for it
         use_room(state, attempt.member)
     advance(state, run.job_uid)
     use_room(state, attempt.member)
     return Done(state.index, command.token)
+
+
+def _result_for_flow(state: ClusterState, run: Run, command: AttemptFinished) -> str:
+    """Return the result that the attempt keeps for later steps. A call also reports other values, and exceptions."""
+    is_for_flow = bool(run.flow) and command.outcome is AttemptState.SUCCEEDED and command.result.startswith("{")
+    if len(command.result) > RESULT_BYTES_MAX or (not is_for_flow and keep_result_ms(state, run)):
+        return ""
+    return command.result
 
 
 @applies(Checkpoint)

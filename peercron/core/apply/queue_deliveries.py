@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from peercron.core.apply.call_results import call_of, keep_result
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.leases import ENDS, begin_lease, drop_lease, refusal_of_ttl
 from peercron.core.apply.message_queues import (
@@ -189,8 +190,8 @@ def pause_of_item_ms(state: ClusterState, run: Run, outcome: RunState) -> int:
     return item_pause_ms(retry, state.items[delivery.queue][delivery.items[0]].attempts)
 
 
-def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason: str) -> None:
-    """Settle the queue item of a run that has just ended.
+def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason: str, result: str) -> None:
+    """Settle the queue item of a run that has just ended. `result`: see `AttemptFinished`.
 
     There are two cases:
 
@@ -199,7 +200,7 @@ def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason:
     - The run was created for the item. The item is deleted after a success. After any other outcome, `return_items`
       returns it to the queue. But it becomes a dead letter at once if the exit code is not worth a retry.
     """
-    delivery = state.deliveries.get(run.delivery)
+    delivery, call = state.deliveries.get(run.delivery), call_of(state, run)
     is_final = outcome is RunState.FAILED and has_failed_for_good(run)
     if not run.posted and not is_final:
         delay_ms = pause_of_item_ms(state, run, outcome)
@@ -212,6 +213,8 @@ def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason:
         kept = stored(state.level, shortened(reason, REASON_LENGTH_MAX))
         for id_ in take_from_delivery(state, run.delivery, ()):
             move_to_dead_letters(state, delivery.queue, replace(state.items[delivery.queue][id_], reason=kept))
+    if call is not None:
+        keep_result(state, run, call, outcome, reason, result)
 
 
 def remove_item_of_run(state: ClusterState, run: Run) -> None:

@@ -526,8 +526,11 @@ def update_waiting_runs(state: ClusterState, job: Job) -> None:
             leave_lock_queue(state, run)
 
 
-def end(state: ClusterState, run: Run, outcome: RunState, reason: str) -> None:
-    """Record the outcome of a live run that has no live attempt. The caller must then call `advance`."""
+def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: str = "") -> None:
+    """Record the outcome of a live run that has no live attempt. The caller must then call `advance`.
+
+    `result` is that of the last attempt. It is kept for the caller, if the run is a call.
+    """
     assert run.live_attempt is None, "an attempt ends before its run"
     assert outcome not in LIVE_RUN_STATES, "an outcome is final"
     if run.flow and outcome is RunState.SUCCEEDED:
@@ -543,7 +546,7 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str) -> None:
         delivery=0,
     )
     del state.runs[run.id]
-    settle_item_of_run(state, run, outcome, reason)
+    settle_item_of_run(state, run, outcome, reason, result)
     stop_waiting(state, run.id)
     leave_pool_queue(state, run)
     leave_lock_queue(state, run)

@@ -190,7 +190,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     for worker_id in state.workers:
         state.touch_worker(worker_id)
     state.job_order = None
-    state.flow_graph = None
+    state.flow_graph = state.call_result_index = None
     state.key_orders = {}
     state.client_waiters = None
     state.queue_indexes = restored.queue_indexes

@@ -160,7 +160,8 @@ class AttemptFinished(Command):
     #: When the attempt started. 0: `AttemptStarted` has already reported the start, or the time is unknown.
     #: NEVER_STARTED: the node knows that it never started the process; this overrides an earlier report of a start.
     started_ms: int = since(3, default=0)
-    #: The result that the attempt left for later steps of the flow: a JSON object. Empty: none.
+    #: The result that the attempt left for later steps of the flow: a JSON object. Empty: none. For a call it is
+    #: any JSON value, and after a failure an object with `exception` and `traceback`.
     result: str = since(3, default="")
     #: The resources that the attempt has used; see `Attempt`.
     cpu_ms: int = since(3, default=0)

@@ -134,6 +134,8 @@ class Definition:
     shards: int = since(4, default=0)
     #: The groups of workers that run the job. Empty: the members run it.
     workers: tuple[str, ...] = since(4, default=())
+    #: How long the result of a call is kept. None: KEEP_RESULT_MS. 0: it is not kept.
+    keep_result_ms: int | None = since(4, default=None)
 
     @property
     def key(self) -> str:

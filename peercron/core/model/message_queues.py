@@ -12,6 +12,8 @@ from heapq import heapify, heappop, heappush, nsmallest
 from itertools import islice
 
 from peercron.core.limits import OLDEST_SEARCHED_MAX
+from peercron.core.model.call_results import Tries
+from peercron.core.stored_format import since
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +70,8 @@ class Item:
     origin: str = ""
     #: Why the last delivery of the item failed.
     reason: str = ""
+    #: If the item is a call: the attempts of its ended runs. None: there were none.
+    tries: Tries | None = since(4, default=None)
 
 
 @dataclass(frozen=True, slots=True)

@@ -452,6 +452,7 @@ TEXTS: Final[dict[str, str]] = {
     "invalid_dead_letters": "dead_letters: must be the name of another queue in the namespace, not {0!r}",
     "item_in_flight": "item {0} of queue {1} is in flight",
     "item_received": "item {0} of queue {1} was received by {2}",
+    "value_too_long": "as JSON, it is longer than {0} bytes",
     "item_done": "the run's item was processed",
     "item_done_by": "the run's item was processed by {0}",
     "item_waits_again": "item {0} waits in queue {1} again: {2}",

@@ -55,6 +55,8 @@ class AttemptSpec:
     results: str | None = None
     #: Exit codes that count as success, besides 0.
     success_codes: tuple[int, ...] = ()
+    #: True: the run is a call whose caller gets the job's value or exception.
+    is_call: bool = False
 
     @property
     def outlives_session(self) -> bool:

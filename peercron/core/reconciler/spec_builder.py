@@ -12,6 +12,7 @@ from peercron.core.model.policies import Mode, OnDisconnect
 from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.placement.shard_actions import does_work_of_slot
+from peercron.core.queries.calls import keep_result_ms
 from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.queries.incoming_payloads import event_variables, payload_of, with_payload
 from peercron.core.queries.local_slots import local_slot
@@ -67,6 +68,7 @@ def build_spec(
         processes_max=definition.processes_max,
         success_codes=definition.exit_codes.success,
         results=results.as_json if results else None,
+        is_call=keep_result_ms(state, run) > 0,
     )
 
 

@@ -25,6 +25,7 @@ from peercron.core.limits import (
     JITTER_MS_MAX,
     KEEP_MS_MIN,
     KEEP_OUTPUT_BYTES_MIN,
+    KEEP_RESULT_MS_MAX,
     LEDGER_KEPT_PER_JOB,
     LIVE_RUNS_PER_JOB_MAX,
     LOST_AFTER_MS_MAX,
@@ -154,6 +155,8 @@ def _flaw_of_policies(definition: Definition, level: int) -> str:
         return coded("ms_range", "failback_after", 0, TIMEOUT_MS_MAX)
     if not 0 <= (definition.lost_after_ms or 0) <= LOST_AFTER_MS_MAX:
         return coded("ms_range", "lost_after", 0, LOST_AFTER_MS_MAX)
+    if not 0 <= (definition.keep_result_ms or 0) <= KEEP_RESULT_MS_MAX:
+        return coded("ms_range", "keep_result", 0, KEEP_RESULT_MS_MAX)
     if not 0 <= definition.processes_max <= PROCESSES_MAX_MAX:
         return coded("processes_max_range", PROCESSES_MAX_MAX)
     if definition.processes_max and not isinstance(definition.task, CommandTask | ClassTask):

@@ -319,7 +319,7 @@ class AttachedAttempts:
             output_tail=end.get("output_tail", ""),
             deadline_passed=forced.deadline_passed,
             never_started=end.get("never_started", False) and forced.outcome is AttemptState.LOST,
-            result=end.get("result", "") if forced.outcome is AttemptState.SUCCEEDED else "",
+            result=end.get("result", "") if forced.outcome is AttemptState.SUCCEEDED else end.get("raised", ""),
         )
         self._on_finished(result, end.get("is_logged", False))
 

@@ -141,7 +141,7 @@ def result_of(attempt: Attempt, report: dict[str, Any]) -> Ended:
     result = _result(attempt.key, attempt.started_ms, outcome, reason)
     result["deadline_passed"] = forced is not None and forced.deadline_passed
     result["never_started"] = report["never_started"] and outcome == LOST
-    result["result"] = report["result"] if outcome == SUCCEEDED else ""
+    result["result"] = report["result"] if outcome == SUCCEEDED else report.get("raised", "")
     result["cpu_ms"], result["peak_bytes"] = report["cpu_ms"], report["peak_bytes"]
     return {**result, "exit_code": exit_code, "output_tail": report["output_tail"]}
 

@@ -43,6 +43,7 @@ from peercron.execution.shepherd.spawn import CannotSpawn, can_spawn, spawn_comm
 from peercron.execution.shepherd.wait_for_background import stay_with_background
 from peercron.execution.termination import Termination
 from peercron.host.references import Unresolved
+from peercron.text.exception_json import exception_json
 from peercron.text.masking import NO_MASK
 
 #: When an attempt ends, the shepherd drains the output pipe. It stops after about this many bytes, because a background
@@ -122,6 +123,8 @@ class Shepherd:
         self._result_files: StepResult | None = None
         #: The result of a job class: (its JSON, "") if it was kept, or ("", the reason) if it was dropped.
         self._worker_result: tuple[str, str] = "", ""
+        #: The exception of a call, as JSON. Empty: none.
+        self._raised = ""
 
         self._output = self._new_output()
         self._mask = NO_MASK
@@ -399,6 +402,8 @@ class Shepherd:
             self._send_start()
         elif "result" in message:
             self._worker_result = str(message["result"]), str(message.get("dropped", ""))
+        elif "raised" in message:
+            self._raised = exception_json(str(message["raised"]), self._mask.text(str(message.get("traceback", ""))))
         elif "failed" in message:
             self._failure = (self._as_reason(message["failed"]), 1)
         elif "absent" in message:
@@ -564,6 +569,7 @@ class Shepherd:
         result, dropped = self._result_files.take() if self._result_files and not self._worker else self._worker_result
         return {
             "result": result,
+            "raised": self._raised,
             "result_dropped": self._as_reason(dropped),
             "cpu_ms": self._usage.cpu_ms,
             "peak_bytes": self._usage.peak_bytes,

@@ -5,6 +5,7 @@ A report that would change nothing is answered without a log entry.
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from typing import Final
 
@@ -23,14 +24,16 @@ from peercron.core.limits import (
     LOST_AFTER_MS_MAX,
     OUTPUT_TAIL_BYTES_MAX,
     REASON_LENGTH_MAX,
+    RESULT_BYTES_MAX,
 )
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState
 from peercron.core.model.workers import Worker
+from peercron.core.queries.calls import keep_result_ms
 from peercron.core.queries.health_checks import is_probed_by_members
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.runs import find_run
-from peercron.execution.flow_result_files import parse_result
+from peercron.execution.flow_result_files import encode_result, parse_result
 from peercron.wire.worker_messages import Reported
 
 #: The largest exit code, processor time and memory. Sums of them still fit into the integers of the log and of SQLite.
@@ -66,7 +69,8 @@ def _check_attempt(state: ClusterState, worker: Worker, report: AttemptReport, n
             state.index, Refusal.STALE_TOKEN, "stale_attempt", report.token, report.run_id[:REASON_LENGTH_MAX]
         )
     if isinstance(report, AttemptFinished):
-        return WorkerReport(worker.info.id, worker.session, _checked_end(report, attempt, now_ms))
+        is_call = run is not None and keep_result_ms(state, run) > 0
+        return WorkerReport(worker.info.id, worker.session, _checked_end(report, attempt, now_ms, is_call=is_call))
     if not 0 <= report.lost_after_ms <= LOST_AFTER_MS_MAX:
         return _invalid(state, f"lost_after must be between 0 and {LOST_AFTER_MS_MAX} ms")
     if isinstance(report, AttemptStarted):
@@ -88,12 +92,12 @@ def _may_report(worker: Worker, attempt: Attempt, report: AttemptReport) -> bool
     return is_result and attempt.state is AttemptState.LOST and not attempt.note
 
 
-def _checked_end(end: AttemptFinished, attempt: Attempt, now_ms: int) -> AttemptFinished:
+def _checked_end(end: AttemptFinished, attempt: Attempt, now_ms: int, *, is_call: bool) -> AttemptFinished:
     """Return the end to propose. A malformed one becomes a failure, because a refusal would leave the attempt live."""
     tail = end.output_tail[-OUTPUT_TAIL_BYTES_MAX:]
     try:
         _check_values(end)
-        result = _checked_result(end.result)
+        result = _checked_result(end.result, is_call=is_call)
     except ValueError as error:
         reason = f"the worker has reported a malformed end: {error}"[:REASON_LENGTH_MAX]
         return AttemptFinished(end.run_id, end.token, AttemptState.FAILED, now_ms, reason=reason, output_tail=tail)
@@ -117,12 +121,14 @@ def _check_values(end: AttemptFinished) -> None:
             raise ValueError(f"{name} is {value}, but must be between {least} and {most}")
 
 
-def _checked_result(result: str) -> str:
-    if result and not result.startswith("{"):
+def _checked_result(result: str, *, is_call: bool) -> str:
+    if result and not result.startswith("{") and not is_call:
         raise ValueError("the result must be a JSON object")
     try:
+        if result and is_call and len(result) <= RESULT_BYTES_MAX:
+            return encode_result(json.loads(result))
         return result and parse_result(result.encode())
-    except ValueError as error:
+    except (ValueError, RecursionError) as error:
         raise ValueError(f"the result is invalid: {error}") from None
 
 

@@ -123,6 +123,7 @@ def test_every_table_is_either_restored_or_kept() -> None:
         *("leases", "client_leases", "slices", "slices_through", "listening"),
         *("queues", "items", "item_count", "item_bytes", "last_place", "deliveries"),
         *("payloads", "payload_uploads", "payload_weight"),
+        *("call_results", "call_results_weight"),
         *("done_keys", "followers", "joins", "pools", "pool_lines", "paused", "paused_through_ms", "calendars"),
         *("flows", "flow_steps", "live_flows", "ended_flows", "problems", "channels", "notices", "cluster_alerts"),
         *("silences", "pings", "start_pings", "failure_pings", "streaks", "nights", "upstream_ends", "pause_end_ms"),

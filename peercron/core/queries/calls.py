@@ -1,0 +1,44 @@
+"""Calls: which runs keep a result, and which attempts a call has had."""
+
+from __future__ import annotations
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import CALL_NODES_KEPT, KEEP_RESULT_MS
+from peercron.core.model.call_results import Tries
+from peercron.core.model.message_queues import Item
+from peercron.core.model.runs import AttemptState, Run
+from peercron.core.model.task_kinds import ClassTask
+from peercron.core.queries.member_names_and_sessions import name_of
+
+#: From this feature level on, the state keeps the results of calls.
+CALL_RESULTS_LEVEL = 4
+
+
+def keep_result_ms(state: ClusterState, run: Run) -> int:
+    """Return how long the result of this run is kept for its caller. 0: it is not kept, or the run is not a call."""
+    if not run.delivery or run.posted or state.level < CALL_RESULTS_LEVEL:
+        return 0
+    job = state.jobs.get(run.job_uid)
+    definition = run.definition or (job.definition if job is not None else None)
+    if definition is None or not isinstance(definition.task, ClassTask):
+        return 0
+    return KEEP_RESULT_MS if definition.keep_result_ms is None else definition.keep_result_ms
+
+
+def tries_with(state: ClusterState, item: Item, run: Run) -> Tries | None:
+    """Return the earlier attempts of an item, together with those of the run that holds it now.
+
+    A live attempt counts before its start is reported, because the job may already ask for its own call.
+    """
+    live = run.live_attempt
+    begun = [
+        each
+        for each in run.attempts
+        if each is live or (each.started_ms is not None and each.state is not AttemptState.REFUSED)
+    ]
+    if not begun:
+        return item.tries
+    starts = [each.started_ms or each.assigned_ms for each in begun]
+    earlier = item.tries or Tries((), starts[0], 0)
+    nodes = (*earlier.nodes, *[name_of(state, each.member) for each in begun])
+    return Tries(nodes[-CALL_NODES_KEPT:], earlier.first_started_ms, starts[-1])

@@ -1,0 +1,124 @@
+"""Call: the handle that `enqueue` returns, with which the caller waits for the result."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Protocol, TypeVar, cast
+
+from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
+from peercron.errors import CallFailed, ResultDropped, ResultExpired
+from peercron.units import Duration
+
+if TYPE_CHECKING:
+    from peercron.api.queues import CallView
+
+R = TypeVar("R", covariant=True)
+Status = Literal["queued", "running", "succeeded", "failed", "expired"]
+#: The statuses of a call that has no outcome yet.
+PENDING: Final = frozenset({"queued", "running"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Options:
+    """How a call waits in its queue."""
+
+    delay: Duration | None = None
+    key: str | None = None
+    priority: int = 0
+
+
+class Queues(Protocol):
+    """Stores calls and reads their results: over HTTP, or by function calls in `peercron.testing`.
+
+    `read` and `read_sync` wait up to `wait_s`, which may be infinite, until the call has an outcome.
+    """
+
+    async def put(self, queue: str, arguments: object, options: Options) -> int: ...
+
+    def put_sync(self, queue: str, arguments: object, options: Options) -> int: ...
+
+    async def read(self, queue: str, id_: int, wait_s: float) -> CallView: ...
+
+    def read_sync(self, queue: str, id_: int, wait_s: float) -> CallView: ...
+
+
+#: The open LocalClusters. The last one gets all calls of this process.
+LOCAL_QUEUES: Final[list[Queues]] = []
+
+
+def own_queues() -> Queues:
+    """Return the queues of this program's cluster."""
+    if LOCAL_QUEUES:
+        return LOCAL_QUEUES[-1]
+    from peercron.jobs.cluster_queues import ClusterQueues  # imported here, because most runs need no HTTP
+
+    return ClusterQueues()
+
+
+def check_size(name: str, arguments: object) -> None:
+    """Raise ValueError if the arguments of a call are too long as JSON, or TypeError if they are not JSON."""
+    from peercron.client.request_encoding import as_json
+
+    if (size := len(as_json(arguments))) > ITEM_VARIABLE_BYTES_MAX:
+        advice = "keep long data elsewhere, and pass its name"
+        raise ValueError(f"{name}: {size} bytes of arguments; at most {ITEM_VARIABLE_BYTES_MAX}: {advice}")
+
+
+class Call(int, Generic[R]):
+    """A call of a job. As an `int`, it is the id of its item; `job.get_call(id)` turns the id into a Call again."""
+
+    _queue: str
+    _from_json: Callable[[Any], Any]
+
+    @classmethod
+    def of(cls, id_: int, queue: str, from_json: Callable[[Any], Any]) -> Call[Any]:
+        """Return the call with this id. `from_json` converts the stored value to the type that the job returns."""
+        call: Call[Any] = cls(id_)
+        call._queue, call._from_json = queue, from_json
+        return call
+
+    async def result(self, timeout: Duration | None = None) -> R:
+        """Wait until the call has an outcome, and return the job's value. Retries and failovers are waited for.
+
+        Raises:
+            CallFailed: the job has failed, and no retry is left.
+            ResultDropped: the job has succeeded, but its value is not JSON or is too long.
+            ResultExpired: the result is no longer kept.
+            TimeoutError: the call has no outcome after `timeout`. It goes on.
+            Unreachable, NoLeader: the cluster has not answered for a minute, or until the timeout.
+        """
+        return self._value(await own_queues().read(self._queue, int(self), _wait_s(timeout)))
+
+    def result_sync(self, timeout: Duration | None = None) -> R:
+        """Block until the call has an outcome; see `result`."""
+        return self._value(own_queues().read_sync(self._queue, int(self), _wait_s(timeout)))
+
+    async def status(self) -> Status:
+        """Return the status without waiting. A call that waits for a retry is "queued"."""
+        return cast("Status", (await own_queues().read(self._queue, int(self), 0))["status"])
+
+    def status_sync(self) -> Status:
+        """Return the status; see `status`."""
+        return cast("Status", own_queues().read_sync(self._queue, int(self), 0)["status"])
+
+    def _value(self, view: CallView) -> R:
+        name, status, error = f"call {self} of {self._queue.removeprefix('default/')}", view["status"], view["error"]
+        if status in PENDING:
+            raise TimeoutError(f"{name} is still {status}" + (f"; its last attempt failed: {error}" if error else ""))
+        if status == "failed":
+            raise CallFailed(f"{name} has failed: {error}", view["exception"], view["traceback"])
+        if status == "expired":
+            why = "it is older than the job's keep_result, newer results needed its room, or its queue was purged"
+            raise ResultExpired(f"the result of {name} has expired: {why}")
+        if error:
+            advice = "return JSON, and keep long data elsewhere"
+            raise ResultDropped(f"{name} has succeeded, but its value was dropped: {error}; {advice}")
+        return cast("R", self._from_json(view["value"]))
+
+
+def _wait_s(timeout: Duration | None) -> float:
+    from peercron.client.request_encoding import seconds
+
+    return math.inf if timeout is None else max(0.0, seconds(timeout))

@@ -1,0 +1,119 @@
+"""Sends calls to the cluster of this program and waits for their results, without aiohttp. See `calls.Queues`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import secrets
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from peercron.client import own_cluster
+from peercron.client.errors import more_informative
+from peercron.client.request_encoding import format_duration, name_path
+from peercron.clock import Clock, SystemClock
+from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Unreachable
+from peercron.jobs.calls import PENDING, Options
+
+if TYPE_CHECKING:
+    from peercron.api.queues import CallView
+
+T = TypeVar("T")
+
+#: How long a request is repeated while the cluster starts or elects a leader.
+RETRY_S: Final = 10.0
+#: How long a caller goes on waiting for a result while the cluster does not answer.
+OUTAGE_S_MAX: Final = 60.0
+PAUSE_S: Final = 0.2
+#: How long one request waits at the node. After its coroutine is cancelled, a thread lives at most this long.
+LONG_POLL_S: Final = 5.0
+#: How many coroutines wait in a thread of their own. Further ones ask every POLL_S.
+WAITING_THREADS_MAX: Final = 32
+POLL_S: Final = 1.0
+
+_waiting_threads = threading.BoundedSemaphore(WAITING_THREADS_MAX)
+
+
+class ClusterQueues:
+    """The queues of the cluster that `own_cluster.request` finds."""
+
+    def __init__(self, clock: Clock | None = None, pause: Callable[[float], object] | None = None) -> None:
+        self._clock, self._pause = clock or SystemClock(), pause or threading.Event().wait
+
+    async def put(self, queue: str, arguments: object, options: Options) -> int:
+        put = partial(self.put_sync, queue, arguments, options)
+        return await (_in_own_thread(put) or asyncio.to_thread(put))
+
+    def put_sync(self, queue: str, arguments: object, options: Options) -> int:
+        """Put an item. All tries have one idempotency key, so a try whose answer was lost adds no second item."""
+        body = {"payload": arguments, "key": options.key, "priority": options.priority}
+        if options.delay is not None:
+            body["delay"] = format_duration(options.delay)
+        path, headers = name_path("queues", queue, "/items"), {"Idempotency-Key": secrets.token_hex(16)}
+        send = partial(own_cluster.request, "POST", path, body, headers=headers, again=True)
+        return int(self._repeat(send, self._clock.monotonic() + RETRY_S)["id"])
+
+    async def read(self, queue: str, id_: int, wait_s: float) -> CallView:
+        # Waits must not fill the loop's default executor: the job that is waited for may need one of its threads.
+        until_s = self._clock.monotonic() + wait_s
+        while True:
+            if (waiting := _in_own_thread(partial(self._ask, queue, id_, until_s, LONG_POLL_S))) is not None:
+                view = await waiting
+            else:
+                view = await asyncio.to_thread(self._ask, queue, id_, until_s, 0)
+            if view["status"] not in PENDING or (left_s := until_s - self._clock.monotonic()) <= 0:
+                return view
+            if waiting is None:
+                await asyncio.sleep(min(POLL_S, left_s))
+
+    def read_sync(self, queue: str, id_: int, wait_s: float) -> CallView:
+        until_s = self._clock.monotonic() + wait_s
+        while True:
+            view = self._ask(queue, id_, until_s, LONG_POLL_S)
+            if view["status"] not in PENDING or self._clock.monotonic() >= until_s:
+                return view
+
+    def _ask(self, queue: str, id_: int, until_s: float, poll_s: float) -> CallView:
+        """Return the call after at most `poll_s`. Waits for an outage until `until_s`, or RETRY_S if that is past."""
+        path, now_s = name_path("queues", queue, f"/items/{id_}/result"), self._clock.monotonic()
+
+        def send() -> Any:
+            wait_s = max(0.0, min(poll_s, until_s - self._clock.monotonic()))
+            return own_cluster.request("GET", path, params={"wait": format_duration(wait_s)}, wait_s=wait_s)
+
+        view: CallView = self._repeat(send, min(until_s, now_s + OUTAGE_S_MAX) if until_s > now_s else now_s + RETRY_S)
+        return view
+
+    def _repeat(self, send: Callable[[], Any], until_s: float) -> Any:
+        """Repeat a request until a node answers it. At `until_s`, raise the error that tells the most."""
+        worst: PeercronError = Unreachable()
+        while True:
+            try:
+                return send()
+            except (Unreachable, NoLeader, Busy, OutcomeUnknown) as error:
+                worst = more_informative(worst, error)
+            if self._clock.monotonic() + PAUSE_S >= until_s:
+                raise worst
+            self._pause(PAUSE_S)
+
+
+def _in_own_thread(work: Callable[[], T]) -> asyncio.Future[T] | None:
+    """Start the work in a daemon thread, which does not delay the program's exit. None: there are too many already."""
+    if not _waiting_threads.acquire(blocking=False):
+        return None
+    future: Future[T] = Future()
+    future.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            future.set_result(work())
+        except Exception as error:  # noqa: BLE001 - the coroutine raises it
+            future.set_exception(error)
+        finally:
+            _waiting_threads.release()
+
+    threading.Thread(target=contextvars.copy_context().run, args=(run,), name="peercron-call", daemon=True).start()
+    return asyncio.wrap_future(future)

@@ -1,0 +1,85 @@
+"""Calls in a LocalCluster: `enqueue` and `result` work in the test and in its jobs, without a network."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+from collections.abc import Callable, Coroutine
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from peercron.clock import Clock
+from peercron.core.views.calls import call_view, is_pending
+from peercron.errors import Refused
+from peercron.jobs.calls import Options
+from peercron.testing.client import ClusterAccess, LocalQueue
+from peercron.testing.virtual_time_loop import VirtualLoop
+
+if TYPE_CHECKING:
+    from peercron.api.queues import CallView
+
+T = TypeVar("T")
+
+
+class LocalQueues:
+    """Implements `jobs.calls.Queues`.
+
+    `run_until(done, until_ms)` lets the cluster's time pass. It is called when the test itself waits for a result.
+    """
+
+    def __init__(
+        self,
+        cluster: ClusterAccess,
+        loop: VirtualLoop,
+        clock: Clock,
+        run_until: Callable[[Callable[[], bool], int | None], None],
+    ) -> None:
+        self._cluster, self._loop, self._clock, self._run_until = cluster, loop, clock, run_until
+
+    async def put(self, queue: str, arguments: object, options: Options) -> int:
+        if asyncio.get_running_loop() is not self._loop:
+            return await asyncio.to_thread(self.put_sync, queue, arguments, options)
+        local = LocalQueue(self._cluster, queue)
+        return await local.put(arguments, key=options.key, priority=options.priority, delay=options.delay)
+
+    def put_sync(self, queue: str, arguments: object, options: Options) -> int:
+        return self._block(lambda: self.put(queue, arguments, options))
+
+    async def read(self, queue: str, id_: int, wait_s: float) -> CallView:
+        if asyncio.get_running_loop() is not self._loop:
+            return await asyncio.to_thread(self.read_sync, queue, id_, wait_s)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(None if math.isinf(wait_s) else wait_s):
+                while wait_s and self._must_wait(queue, id_):
+                    await self._cluster.changed()
+        return self._view(queue, id_)
+
+    def read_sync(self, queue: str, id_: int, wait_s: float) -> CallView:
+        if wait_s and self._loop.is_running():
+            return self._block(lambda: self._read_for_thread(queue, id_, wait_s))
+        if wait_s and self._must_wait(queue, id_):
+            until_ms = None if math.isinf(wait_s) else self._clock.wall_ms() + round(wait_s * 1_000)
+            self._run_until(lambda: not is_pending(self._cluster.state, queue, id_), until_ms)
+        return self._view(queue, id_)
+
+    async def _read_for_thread(self, queue: str, id_: int, wait_s: float) -> CallView:
+        with self._loop.while_thread_waits():
+            return await self.read(queue, id_, wait_s)
+
+    def _must_wait(self, queue: str, id_: int) -> bool:
+        state = self._cluster.state
+        if is_pending(state, queue, id_) and all(job.definition.queue != queue for job in state.jobs.values()):
+            raise Refused("not_found", f"no job of this LocalCluster consumes queue {queue}: pass the job to it")
+        return is_pending(state, queue, id_)
+
+    def _view(self, queue: str, id_: int) -> CallView:
+        return call_view(self._cluster.state, queue, id_, self._clock.wall_ms())
+
+    def _block(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+        """Run a coroutine in the cluster's loop, from the test or from the thread of a job."""
+        if not self._loop.is_running():
+            return self._loop.run_until_complete(work())
+        with contextlib.suppress(RuntimeError):
+            if asyncio.get_running_loop() is self._loop:
+                raise TypeError("an `async def` job must not block its event loop: await `enqueue` and `result`")
+        return asyncio.run_coroutine_threadsafe(work(), self._loop).result()
