@@ -159,6 +159,8 @@ class ApplicationJobs:
                 self._send({"is": "described", "modules": found})
             case "failed":
                 _log_report(message)
+            case _:  # a kind of a newer release, or about an attempt that is over
+                pass
 
     async def stop(self, wait_s: float) -> None:
         """Take no further attempt, give the running ones `wait_s` to end, and cancel the others.

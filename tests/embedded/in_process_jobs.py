@@ -5,12 +5,15 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
+import threading
 
 import peercron
 
 #: Words that the jobs have added. The tests see them only if a job ran in the process of the tests.
 SEEN: list[str] = []
 END = asyncio.Event()
+RELEASE = threading.Event()
+CONTEXTS: list[peercron.PlainRunContext] = []
 
 
 @peercron.job(in_process=True)
@@ -71,3 +74,26 @@ async def ignores_its_cancellation() -> None:
 
 @peercron.job
 async def elsewhere() -> None: ...
+
+
+@peercron.job(in_process=False)
+def own_process() -> None:
+    sys.stdout.write(f"{os.getpid()} {os.getcwd()} {os.environ.get('DEPLOYMENT')}\n")
+
+
+@peercron.job(in_process=False)
+def fails_in_own_process() -> None:
+    sys.stdout.write("working\n")
+    try:
+        {}["price"]
+    except KeyError as error:
+        raise ValueError("no price") from error
+
+
+@peercron.job
+def blocks(ctx: peercron.PlainRunContext) -> None:
+    """Runs until the test ends it, even after its cancellation."""
+    CONTEXTS.append(ctx)
+    sys.stdout.write("waits\n")
+    RELEASE.wait(30)
+    sys.stdout.write("released\n")

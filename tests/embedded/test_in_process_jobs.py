@@ -1,214 +1,439 @@
-"""Jobs with `in_process = True` run in the application's process. Errors, output and cancellation work as usual."""
+"""A supervisor and the processes of an application, joined without a socket. All of them are the test's process."""
 
 from __future__ import annotations
 
 import asyncio
-import contextvars
 import json
 import logging
 import math
 import os
-import socket
+import subprocess
 import sys
-from collections.abc import AsyncIterator
-from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
+import threading
 
 import pytest
 
+import peercron
 from peercron.clock import SystemClock
 from peercron.core.model.runs import AttemptState
-from peercron.embedded import in_process_calls as application_jobs
-from peercron.embedded.in_process_calls import InProcessCalls
-from peercron.embedded.run_output import RunOutput, _LogHandler
-from peercron.execution.application_calls import NOT_CANCELLED, VARIABLE
-from peercron.execution.constants import LINE_BYTES_MAX
-from peercron.execution.interfaces import AttemptResult, ExecutionConfig
+from peercron.core.model.task_kinds import ClassTask, CommandTask, EnvEntry, SecretSource
+from peercron.embedded import in_process_jobs as application_jobs
+from peercron.embedded import job_runs
+from peercron.embedded.in_process_jobs import ApplicationJobs
+from peercron.execution import reasons
+from peercron.execution.attached import application
+from peercron.execution.attached.failures import last_traceback
+from peercron.execution.attached.processes import AttachedProcesses
+from peercron.execution.interfaces import ExecutionConfig
 from peercron.execution.supervisor import Supervisor
-from tests.embedded import in_process_jobs
+from peercron.jobs import class_loader
+from peercron.jobs.job_class import runs_in_application
+from tests.embedded import in_process_jobs as jobs
 from tests.execution.test_job_classes import JobClassHarness
 from tests.polling import until
 
-MODULE = in_process_jobs.__name__
+MODULE = jobs.__name__
 
 
-class Application(JobClassHarness):
-    """Runs jobs like a node that is embedded in an application. Here the application is the test process."""
+class Process:
+    """The jobs of one process, and its connection. `facts` replace those of its declaration."""
 
-    modules = (MODULE,)
+    def __init__(self, modules, in_process, facts):
+        self.jobs, self.facts = ApplicationJobs(modules, main="", in_process=in_process), facts
+        self.runs, self.peer = [], None
 
-    async def cancel(self, target: str, **given: Any) -> AttemptResult:
-        """Start a run, cancel it when its job has begun to wait, and return the result."""
-        key = self.launch_class(target, **given)
-        await self.wrote(key, "waits")
-        self.supervisor.stop(*key, "test")
-        return await self.result(key)
+    async def connect(self, processes):
+        loop = asyncio.get_running_loop()
+
+        def deliver(receive, message):
+            if self.peer is peer:
+                receive(message)
+
+        def to_node(message):
+            if message["is"] == "declare":
+                message = message | {"declaration": message["declaration"] | self.facts}
+            loop.call_soon(deliver, peer.receive, json.loads(json.dumps(message)))
+
+        def to_process(message):
+            self.runs += [message["key"]] if message["is"] == "run" else []
+            loop.call_soon(deliver, self.jobs.receive, json.loads(json.dumps(message)))
+
+        peer = self.peer = processes.attach(os.getpid(), to_process)
+        self.jobs.connected(to_node)
+        await until(lambda: peer in processes.declared)
+
+    def disconnect(self):
+        peer, self.peer = self.peer, None
+        self.jobs.disconnected()
+        peer.disconnected()
+
+
+class Host(JobClassHarness):
+    def __init__(self, folder):
+        super().__init__(folder)
+        self.attached = []
+
+    def new_supervisor(self):
+        self.processes = AttachedProcesses()
+        config = ExecutionConfig(self.data_dir, "a", attached=self.processes)
+        supervisor = Supervisor(config, SystemClock(), self.on_started, self.on_finished)
+        guardian = supervisor._commands.guardian
+        self.start_guardian, guardian.start = guardian.start, lambda: asyncio.sleep(0)  # most tests need none
+        return supervisor
+
+    async def attach(self, modules=(MODULE,), *, in_process=True, **facts):
+        process = Process(modules, in_process, facts)
+        self.attached.append(process)
+        await process.jobs.start()
+        await process.connect(self.processes)
+        return process
+
+    def call(self, name, entries=(), **given):
+        """Launch an attempt of a job of MODULE."""
+        self.entries = entries
+        return self.launch_class(f"{MODULE}:{name}", **given)
+
+    def launch(self, task, **given):
+        return super().launch(ClassTask(task.target, self.entries) if isinstance(task, ClassTask) else task, **given)
+
+    async def restart(self):
+        """Replace the node. The processes have no connection afterwards."""
+        for process in self.attached:
+            process.disconnect()
+        await self.supervisor.detach(0)
+        self.supervisor = self.new_supervisor()
+        await self.supervisor.start()
+        self.supervisor.set_lease(math.inf, math.inf)
+
+    @property
+    def spares(self):
+        return list(self.supervisor._commands.workers._waiting)
 
 
 @pytest.fixture
-async def application(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Application]:
-    calls = InProcessCalls("")
-    await calls.start()
-    assert (os.stat(calls.path).st_mode & 0o777, os.stat(Path(calls.path).parent).st_mode & 0o777) == (0o600, 0o700)
-    monkeypatch.setenv(VARIABLE, calls.path)
-    node = Application(tmp_path)
-    await node.supervisor.start()
-    node.supervisor.set_lease(math.inf, math.inf)
-    yield node
-    await node.supervisor.close(grace_s=0)
-    await calls.close()
-    assert not Path(calls.path).parent.exists()
+async def host(tmp_path, monkeypatch):
+    for name, fresh in (("SEEN", []), ("CONTEXTS", []), ("END", asyncio.Event()), ("RELEASE", threading.Event())):
+        monkeypatch.setattr(jobs, name, fresh)
+    monkeypatch.setattr(application_jobs, "FORGET_S", 0)
+    found = Host(tmp_path)
+    await found.supervisor.start()
+    found.supervisor.set_lease(math.inf, math.inf)
+    yield found
+    jobs.RELEASE.set()
+    jobs.END.set()
+    for process in found.attached:
+        await process.jobs.stop(0)
+    await found.close()
 
 
-async def test_a_job_uses_the_objects_of_the_application(application: Application) -> None:
-    stdout = sys.stdout
-    key = application.launch_class(f"{MODULE}:notes", results="{}")
-    result = await application.result(key)
+def failures(caplog):
+    return [
+        each for each in caplog.records if each.name.startswith("peercron.job.") and each.levelno >= logging.WARNING
+    ]
+
+
+async def test_a_job_uses_the_objects_and_streams_of_the_application(host, capsys):
+    await host.attach()
+    stdout, key = sys.stdout, host.call("notes", results="{}")
+    result = await host.result(key)
     assert (result.outcome, result.result) == (AttemptState.SUCCEEDED, f'{{"pid":{os.getpid()}}}')
-    assert in_process_jobs.SEEN == ["hello"]
-    assert application.output(key) == "noted hello\n"
-    key = application.launch_class(f"{MODULE}:plain")
-    assert (await application.result(key)).outcome is AttemptState.SUCCEEDED
-    assert application.output(key) == "in a thread\n"
+    assert (jobs.SEEN, result.started_ms) == (["hello"], host.started[key])
+    assert host.output(key) == result.output_tail == capsys.readouterr().out == "noted hello\n"
     assert sys.stdout is stdout
+    assert not host.spares
+    host.supervisor.forget(*key)
+    await until(lambda: not list((host.data_dir / "attached").iterdir()) and not application_jobs._records)
 
 
 @pytest.mark.parametrize(
     ("name", "reason"),
+    [("fails", "ValueError: no pool"), ("exits", "SystemExit: 3"), ("exits_in_a_thread", "SystemExit: 3")],
+)
+async def test_a_failure_is_logged_once_with_its_exception(host, caplog, name, reason):
+    await host.attach()
+    await host.attach()
+    result = await host.result(host.call(name))
+    await host.supervisor.application.failures.close()
+    await asyncio.sleep(0)
+    assert (result.outcome, result.reason) == (AttemptState.FAILED, reason)
+    assert result.output_tail.count(f"in {name}") == 1
+    (record,) = failures(caplog)
+    assert (record.levelname, record.exc_info[2].tb_frame.f_code.co_name) == ("ERROR", name)
+
+
+async def test_exit_codes_mean_the_same_as_in_a_process_of_its_own(host):
+    await host.attach()
+    assert (await host.result(host.call("exits_without_error"))).outcome is AttemptState.SUCCEEDED
+    result = await host.result(host.call("exits", success_codes=(3,)))
+    assert (result.outcome, result.exit_code) == (AttemptState.SUCCEEDED, 3)
+
+
+async def test_a_timeout_cancels_a_coroutine_and_logs_where_it_waited(host, caplog):
+    await host.attach()
+    result = await host.result(host.call("waits", timeout_ms=100))
+    assert (result.outcome, result.reason) == (AttemptState.TIMED_OUT, "timed out after 0.1 s")
+    (record,) = failures(caplog)
+    assert "timed out" in record.getMessage()
+    assert "in waits" in caplog.text
+
+
+async def test_the_end_of_the_lease_cancels_a_coroutine_unless_it_is_extended(host):
+    await host.attach()
+    key, extended = host.call("waits"), host.call("waits")
+    await host.wrote(key, "waits")
+    await host.wrote(extended, "waits")
+    host.supervisor.extend(*extended, 60)
+    host.lease(0, 0)
+    result = await host.result(key)
+    assert (result.outcome, result.reason, result.output_tail) == ("lost", reasons.LEASE_ENDED, "waits\ncancelled\n")
+    assert list(host.supervisor.running) == [extended]
+
+
+async def test_a_cancelled_thread_keeps_its_attempt_until_it_returns(host, monkeypatch, caplog):
+    monkeypatch.setattr(job_runs, "CANCEL_S", 0.01)
+    await host.attach()
+    key = host.call("blocks")
+    await host.wrote(key, "waits")
+    host.supervisor.stop(*key, "test")
+    await host.wrote(key, job_runs.NOT_CANCELLED)
+    await host.supervisor.end_unextended("the next session must not wait for the thread")
+    assert jobs.CONTEXTS[0].cancelled.is_set()
+    assert key in host.supervisor.running
+    jobs.RELEASE.set()
+    result = await host.result(key)
+    assert (result.outcome, result.reason, failures(caplog)) == (AttemptState.CANCELLED, "test", [])
+
+
+async def test_the_next_node_adopts_a_running_attempt_before_its_process_connects(host):
+    process = await host.attach()
+    key = host.call("blocks")
+    await host.wrote(key, "waits")
+    await host.restart()
+    assert host.supervisor.held() == {key}
+    await process.connect(host.processes)
+    assert not jobs.CONTEXTS[0].cancelled.is_set()
+    jobs.RELEASE.set()
+    assert (await host.result(key)).outcome is AttemptState.SUCCEEDED
+    assert (host.output(key), len(jobs.CONTEXTS)) == ("waits\nreleased\n", 1)
+
+
+async def test_a_result_waits_for_a_node_that_puts_it_into_the_log(host):
+    process = await host.attach()
+    key = host.call("notes")
+    await host.result(key)
+    host.results.clear()
+    await host.restart()
+    await process.connect(host.processes)
+    assert (await host.result(key)).outcome is AttemptState.SUCCEEDED
+    assert jobs.SEEN == ["hello"]
+
+
+async def test_an_attempt_outlives_its_connection_and_ends_with_its_function(host, monkeypatch, caplog):
+    monkeypatch.setattr(application_jobs, "CANCEL_S", 0)
+    process, other = await host.attach(), await host.attach(loaded_s=0)
+    other.peer.is_leaving = True
+    key = host.call("blocks")
+    await host.wrote(key, "waits")
+    await process.jobs.stop(0)
+    process.disconnect()
+    await asyncio.sleep(0.1)  # the node checks the record twice
+    assert key in host.supervisor.running
+    jobs.RELEASE.set()
+    result = await host.result(key)
+    assert (result.outcome, result.reason) == (AttemptState.LOST, reasons.APPLICATION_ENDED)
+    assert "was lost" in (await until(lambda: failures(caplog)))[0].getMessage()
+
+
+async def test_a_process_without_a_node_cancels_its_jobs(host, monkeypatch):
+    monkeypatch.setattr(application_jobs, "NODE_AWAY_S", 0)
+    process = await host.attach()
+    key = host.call("waits")
+    await host.wrote(key, "waits")
+    process.disconnect()
+    await host.wrote(key, "cancelled")
+    await process.connect(host.processes)
+    assert (await host.result(key)).reason == reasons.NODE_DIED
+
+
+async def test_runs_go_to_the_least_busy_process_and_shards_to_different_ones(host):
+    processes = [await host.attach() for _ in range(3)]
+    for key in [host.call("waits") for _ in range(4)]:
+        await host.wrote(key, "waits")
+    assert sorted(len(process.runs) for process in processes) == [1, 1, 2]
+    for n in range(3):
+        host._token += 1
+        spec = next(iter(host.supervisor.running.values()))
+        await host.result(host.launch(ClassTask(f"{MODULE}:notes"), run_id=f"uid/0#{n}", env=spec.env))
+    assert sorted(len(process.runs) for process in processes) == [2, 2, 3]
+
+
+@pytest.mark.parametrize(
+    ("difference", "is_used"),
     [
-        ("fails", "ValueError: no pool"),
-        ("exits", "SystemExit: 3"),
-        ("exits_in_a_thread", "SystemExit: 3"),
-        ("exits_with_empty_text", "SystemExit"),
+        ({"changed_s": 15}, False),
+        ({"environment": {"DATABASE": "new"}}, False),
+        ({"directory": "/srv/releases/2"}, False),
+        ({"environment": {"APP_WORKER_ID": "2"}}, True),
+        ({}, True),
     ],
 )
-async def test_an_error_fails_the_run_and_not_the_application(application: Application, name: str, reason: str) -> None:
-    result = await application.run_class(f"{MODULE}:{name}")
-    assert (result.outcome, result.reason) == (AttemptState.FAILED, reason)
-    assert f"in {name}" in result.output_tail
+async def test_after_a_deployment_no_run_goes_to_an_old_process(host, difference, is_used):
+    same = {"environment": {}, "changed_s": 5}
+    new = await host.attach(**same | {"loaded_s": 20} | difference)
+    old = await host.attach(**same | {"loaded_s": 10})  # the order of connections does not matter
+    for key in [host.call("waits") for _ in range(2)]:
+        await host.wrote(key, "waits")
+    assert (len(new.runs), len(old.runs)) == ((1, 1) if is_used else (2, 0))
 
 
-async def test_a_job_may_end_with_sys_exit(application: Application) -> None:
-    assert (await application.run_class(f"{MODULE}:exits_without_error")).outcome is AttemptState.SUCCEEDED
+async def test_definitions_never_return_to_an_older_version(host, monkeypatch):
+    modules = host.supervisor.application.modules
+    await host.attach(loaded_s=10)
+    assert await host.supervisor.scan() == [host_module := (await host.supervisor.scan())[0]]
+    assert host_module.document == class_loader.document(MODULE)
+    monkeypatch.setattr(jobs.notes, "description", "new", raising=False)
+    new = await host.attach(loaded_s=20)
+    assert modules.has_news()
+    await host.supervisor.scan()
+    monkeypatch.delattr(jobs.notes, "description")
+    new.disconnect()
+    await host.attach(loaded_s=10)  # the old server has forked another worker
+    assert not modules.has_news()
+    assert (await host.supervisor.scan())[0].document["jobs"][0]["description"] == "new"
 
 
-async def test_the_end_of_the_run_cancels_the_job(application: Application) -> None:
-    result = await application.cancel(f"{MODULE}:waits")
-    assert (result.outcome, result.output_tail) == (AttemptState.CANCELLED, "waits\ncancelled\n")
+async def test_a_module_that_cannot_be_imported_is_reported(host):
+    await host.attach(("no_such_jobs", MODULE))
+    assert [each.problem for each in await host.supervisor.scan()] == [
+        "this node has no Python module no_such_jobs",
+        "",
+    ]
 
 
-async def test_a_job_that_ignores_its_cancellation_is_not_started_twice(
-    application: Application, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    monkeypatch.setattr(application_jobs, "CANCEL_S", 0.01)
-    target = f"{MODULE}:ignores_its_cancellation"
-    try:
-        first = await application.cancel(target, kill_grace_ms=1_500)
-        assert (first.outcome, first.output_tail) == (AttemptState.CANCELLED, f"waits\n{NOT_CANCELLED}\n")
-        await until(lambda: "goes on in this process although it was cancelled" in caplog.text)
-        second = await application.run_class(target)
-        assert "still runs in this application" in second.reason
-    finally:
-        in_process_jobs.END.set()
+async def test_an_attempt_waits_for_a_process_until_the_node_stops(host):
+    key = host.call("notes")
+    process = await host.attach()
+    assert (await host.result(key)).outcome is AttemptState.SUCCEEDED
+    await process.jobs.stop(0)
+    key = host.call("notes")
+    host.processes.close()
+    result = await host.result(key)
+    assert (result.outcome, result.never_started, jobs.SEEN) == (AttemptState.LOST, True, ["hello"])
 
 
-async def test_two_runs_of_a_job_may_ignore_their_cancellation(
-    application: Application, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    monkeypatch.setattr(application_jobs, "CANCEL_S", 0.01)
-    monkeypatch.setattr(in_process_jobs, "END", asyncio.Event())
-    target = f"{MODULE}:ignores_its_cancellation"
-    keys = [application.launch_class(target) for _ in range(2)]
-    for key in keys:
-        await application.wrote(key, "waits")
-    for key in keys:
-        application.supervisor.stop(*key, "test")
-    await until(lambda: caplog.text.count("goes on in this process") == 2)
-    in_process_jobs.END.set()
-    await asyncio.gather(*map(application.result, keys))
-    assert "KeyError" not in caplog.text
+async def test_secrets_are_masked_in_the_output(host, monkeypatch):
+    monkeypatch.setenv("WORD", "noted hello")
+    await host.attach()
+    key = host.call("notes", (EnvEntry("WORD", SecretSource.ENV, "WORD"),))
+    assert (await host.result(key)).output_tail == host.output(key) == "***\n"
 
 
-async def test_a_node_without_an_application_refuses_the_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The node refuses the run at once, so that another node can start it soon."""
-    monkeypatch.delenv(VARIABLE, raising=False)
-    node = JobClassHarness(tmp_path)
-    config = ExecutionConfig(node.data_dir, "a")
-    node.supervisor = Supervisor(config, SystemClock(), node.on_started, node.on_finished)
-    await node.supervisor.start()
-    node.supervisor.set_lease(math.inf, math.inf)
-    try:
-        result = await node.run_class(f"{MODULE}:fails")
-    finally:
-        await node.supervisor.close(grace_s=0)
-    assert (result.outcome, result.started_ms) == (AttemptState.REFUSED, None)
-    assert result.reason == "in_process: this node is not part of an application"
+async def test_commands_get_the_environment_of_the_newest_process(host):
+    await host.start_guardian()
+    await host.attach(environment={"TZ": "Asia/Tokyo", "KEY": "of-the-deployment"})
+    entry = EnvEntry("KEY", SecretSource.ENV, "KEY", mask=False)
+    result = await host.run(CommandTask(shell="echo $TZ $KEY", env=(entry,)))
+    assert result.output_tail == "Asia/Tokyo of-the-deployment\n"
 
 
-def test_workers_can_start_only_in_process_jobs_that_the_application_has() -> None:
-    calls = InProcessCalls("app")
-    assert calls._find(f"{MODULE}:fails") is in_process_jobs.fails  # type: ignore[comparison-overlap]
-    others = (f"{MODULE}:elsewhere", f"{MODULE}:END", "no.module:x", "app:x")
-    assert [calls._find(name) for name in others] == 4 * [None]
+async def test_a_failure_in_a_process_of_its_own_is_logged_once_with_its_traceback(host, caplog):
+    await host.start_guardian()
+    await host.attach()
+    await host.attach()
+    assert (await host.result(host.call("fails_in_own_process"))).reason == "ValueError: no price"
+    (record,) = await until(lambda: failures(caplog))
+    assert record.getMessage().splitlines()[1] == "Traceback (most recent call last):"
+    assert "KeyError: 'price'" in record.getMessage()
+    assert record.getMessage().endswith("ValueError: no price")
 
 
-def test_an_application_that_ends_before_its_job_logs_no_error(caplog: pytest.LogCaptureFixture) -> None:
-    worker = socket.socket(socket.AF_UNIX)
-
-    async def application() -> None:
-        calls = InProcessCalls("")
-        await calls.start()
-        worker.connect(calls.path)
-        await until(lambda: len(asyncio.all_tasks()) > 1)
-        await calls.close()
-
-    with worker:
-        asyncio.run(application())
-    assert not caplog.records
-
-
-async def test_a_long_text_reaches_the_worker_in_messages_that_it_can_read() -> None:
-    lines: list[bytes] = []
-    transport = SimpleNamespace(get_write_buffer_size=lambda: 0)
-    writer: Any = SimpleNamespace(transport=transport, is_closing=lambda: False, write=lines.append)
-    text = "ä" * 1_000_000
-    application_jobs._Worker(writer).print(text)
-    assert max(map(len, lines)) < LINE_BYTES_MAX
-    assert "".join(json.loads(line)["output"] for line in lines) == text
+@pytest.mark.slow
+async def test_class_processes_start_on_demand_like_the_newest_process(host, monkeypatch, tmp_path):
+    await host.start_guardian()
+    monkeypatch.setattr(application, "SPARE_S", 1.5)
+    await host.attach(loaded_s=10, environment={"DEPLOYMENT": "old"}, directory=str(tmp_path))
+    await host.supervisor.scan()
+    assert not host.spares
+    assert (await host.result(host.call("own_process"))).output_tail.split()[1:] == [str(tmp_path), "old"]
+    assert len(host.spares) == 1
+    await host.attach(loaded_s=20, environment={"DEPLOYMENT": "new"}, in_process=False)
+    pid, directory, deployment = (await host.result(host.call("own_process"))).output_tail.split()
+    assert (int(pid) != os.getpid(), directory != os.getcwd(), deployment) == (True, True, "new")
+    await until(lambda: not host.spares)
+    host.supervisor.application.prepare(f"{MODULE}:notes", 5)
+    assert not host.spares
+    host.supervisor.application.prepare(f"{MODULE}:own_process", 5)
+    assert len(host.spares) == 1
 
 
-def test_a_wrong_call_of_the_logger_does_not_end_the_job(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(logging, "raiseExceptions", False)
-    output: list[str] = []
-    with RunOutput().sent_to(output.append):
-        for arguments in (("seven",), (7,)):
-            _LogHandler().emit(logging.LogRecord("shop", logging.INFO, "", 0, "%d rows", arguments, None))
-    assert [line.partition(" INFO ")[2] for line in output] == ["shop: 7 rows\n"]
+@pytest.mark.slow
+async def test_without_in_process_only_jobs_that_ask_for_it_run_in_the_application(host, capsys):
+    await host.start_guardian()
+    process = await host.attach(("tests.execution.test_job_classes", "this"), in_process=False)
+    assert "this" not in sys.modules
+    assert (await host.result(host.call("elsewhere"))).outcome is AttemptState.SUCCEEDED
+    assert not process.runs
+    key = host.call("notes")  # its module is not among the declared ones
+    assert (await host.result(key)).outcome is AttemptState.SUCCEEDED
+    assert (jobs.SEEN, host.output(key), capsys.readouterr().out) == (["hello"], "noted hello\n", "")
 
 
-class Tee:
-    """A stream like those of some applications: `write` returns nothing, and other methods are missing."""
+@pytest.mark.parametrize(
+    ("keys", "plain", "coroutine"),
+    [
+        ({}, True, True),
+        ({"timeout": "1m"}, False, True),
+        ({"in_process": False}, False, False),
+        ({"memory_max": "1GiB"}, False, False),
+        ({"env": {"A": "1"}}, False, False),
+        ({"env_file": {"file": "/etc/shop.env"}}, False, False),
+        ({"cwd": "/"}, False, False),
+        ({"kill_grace": "1s"}, False, False),
+        ({"in_process": True, "timeout": "1m", "cwd": "/"}, True, True),
+    ],
+)
+def test_some_keys_give_a_job_a_process_of_its_own(keys, plain, coroutine):
+    async def run_coroutine(): ...
 
-    def __init__(self) -> None:
-        self.texts: list[str] = []
-
-    def write(self, text: str) -> None:
-        self.texts.append(text)
+    kinds = [peercron.job(**keys)(function) for function in (lambda: None, run_coroutine)]
+    assert [runs_in_application(kind, by_default=True) for kind in kinds] == [plain, coroutine]
+    assert {runs_in_application(kind, by_default=False) for kind in kinds} == {keys.get("in_process", False)}
 
 
-def test_the_application_can_print_while_a_job_runs(monkeypatch: pytest.MonkeyPatch) -> None:
-    stream, output = Tee(), list[str]()
-    monkeypatch.setattr(sys, "stdout", stream)
-    monkeypatch.setattr(sys, "stderr", None)  # as in a program without standard streams
+def test_the_last_traceback_includes_its_causes():
+    start = "Traceback (most recent call last):\n"
+    chain = (
+        f"{start}KeyError\n\nDuring handling of the above exception, another exception occurred:\n\n{start}OSError\n"
+    )
+    assert last_traceback(f"{start}handled\nworking\n{chain}") == chain
+    assert last_traceback("working\n") == ""
 
-    def print_as_application() -> None:
-        print("application")  # noqa: T201
-        print("nowhere", file=sys.stderr, flush=True)  # noqa: T201
 
-    with RunOutput().sent_to(output.append):
-        contextvars.Context().run(print_as_application)
-        sys.stdout.writelines(["of ", "the job"])
-    assert "".join(stream.texts) == "application\n"
-    assert output == ["of ", "the job"]
-    assert sys.stderr is None
+WITHOUT_POSIX = """
+import asyncio, datetime, os, sys
+sys.modules.update(dict.fromkeys(("fcntl", "pwd", "grp", "resource", "termios")))
+del os.fork, os.register_at_fork
+import types, peercron
+sys.modules["peercron.embedded"] = package = types.ModuleType("peercron.embedded")
+package.__path__ = [os.path.join(peercron.__path__[0], "embedded")]
+import peercron.embedded.in_process_jobs
+from peercron.embedded.job_runs import JobRunner
+from peercron.jobs import Facts, RunContext
+
+async def main():
+    facts = Facts(job="default/a", run_id="1", slot=datetime.datetime.now(), attempt=1, token=1, node="n")
+    runner, output = JobRunner(), []
+    other = runner.start(peercron.job(lambda: __import__("time").sleep(0.1)), RunContext(facts, None), output.append)
+    ending = await runner.start(peercron.job(lambda: 1 / 0), RunContext(facts, None), output.append).task
+    await other.task
+    print(ending.reason, [name for name in ("aiohttp", "msgspec", "peercron.core.apply") if name in sys.modules])
+
+asyncio.run(main())
+"""
+
+
+def test_the_runner_needs_no_node_no_posix_and_no_configured_log():
+    done = subprocess.run([sys.executable, "-c", WITHOUT_POSIX], capture_output=True, text=True, check=False)
+    assert done.stdout == "ZeroDivisionError: division by zero []\n", done.stderr
+    assert done.stderr.startswith("job a failed (run 1, attempt 1): ZeroDivisionError")
+    assert done.stderr.count("Traceback") == 1

@@ -72,7 +72,8 @@ class DeclaredModules:
         declaration = process.declaration
         if not declaration["in_process"] or not declaration["modules"].keys() >= set(modules):
             return await self._pool.scan(modules, self._interpreter(declaration))
-        answer = self._answers[process] = asyncio.get_running_loop().create_future()
+        answer: asyncio.Future[list[ImportedModule] | None] = asyncio.get_running_loop().create_future()
+        self._answers[process] = answer
         process.send({"is": "describe", "modules": list(modules), "keys": list(JOB_KEYS)})
         try:
             with suppress(TimeoutError):  # the caller then asks the process that is the newest by now
