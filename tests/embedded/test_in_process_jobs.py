@@ -72,6 +72,7 @@ class Host(JobClassHarness):
     def __init__(self, folder):
         super().__init__(folder)
         self.attached = []
+        (self.data_dir / "output").mkdir(parents=True)
 
     def new_supervisor(self):
         self.processes = AttachedProcesses()
