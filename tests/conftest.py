@@ -12,6 +12,8 @@ from pathlib import Path
 import hypothesis
 import pytest
 
+from peercron.client import application
+
 TESTS = Path(__file__).parent
 
 # Each run tries the same examples. A single example has no time limit, because the machine may be busy.
@@ -31,6 +33,13 @@ def pytest_collection(session: pytest.Session) -> None:
     for path in sorted(TESTS.rglob("test_*.py"))[int(worker.removeprefix("gw")) :: int(count)]:
         with suppress(Exception):  # pytest will import the module again, and report the error
             importlib.import_module(".".join(path.relative_to(TESTS.parent).with_suffix("").parts))
+
+
+@pytest.fixture(autouse=True)
+def _forget_application() -> Iterator[None]:
+    """A `Node` tells all clients of its program where their cluster is. That must not outlast its test."""
+    yield
+    application._current = None
 
 
 @pytest.fixture(autouse=True)

@@ -9,6 +9,7 @@ import threading
 from collections.abc import Container, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Any, Final
 
 from peercron.apscheduler.function_call import END, PARAM, START
@@ -16,13 +17,12 @@ from peercron.apscheduler.successor import warn
 from peercron.client import SyncClient
 from peercron.client.json_types import JobView
 from peercron.client.leases import TRANSIENT
+from peercron.client.node_directory import DEFAULT_FOLDER, try_lock
 from peercron.clock import SystemClock
 from peercron.core.limits import PAUSE_MS_MAX
-from peercron.embedded import NodeInThread, gunicorn_processes, start_in_thread
-from peercron.embedded.node import HTTP_OFFSET
+from peercron.embedded import NodeInThread, server_processes, start_in_thread
 from peercron.embedded.node_for_threads import call_at_exit
 from peercron.errors import PeercronError, Refused
-from peercron.net.address import beside
 from peercron.units import counted
 
 #: Owner of all jobs that schedulers add.
@@ -74,23 +74,18 @@ class NodeThread:
         self._changed = threading.Condition()
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="peercron-scheduler", daemon=True)
-        #: True in the Gunicorn master (with --preload). There the thread is not started: each worker starts its own.
-        self._is_for_workers = False
 
     def start(self) -> None:
-        """Start the thread that runs the node. In the Gunicorn master, defer this until a worker is forked."""
-        self._is_for_workers = gunicorn_processes.is_master()
-        if self._is_for_workers:
-            os.register_at_fork(after_in_child=self._start_in_worker)
+        """Start the thread that runs the node. In the master of a server, defer this until a worker is forked."""
+        if server_processes.is_master():
+            server_processes.call_in_workers(self._start_in_worker)
         else:
             self._thread.start()
 
     def _start_in_worker(self) -> None:
-        """In a forked worker of Gunicorn, start the thread, which sends the jobs that the master has added."""
-        if self._is_for_workers:
-            self._is_for_workers = False
-            self._changed = threading.Condition()
-            self._thread.start()
+        """In a forked worker, start the thread, which sends the jobs that the master has added."""
+        self._changed = threading.Condition()
+        self._thread.start()
 
     def send(self, job: str, definition: Definition | None) -> None:
         """Queue a change of a job, to be sent once the cluster has a leader. A `definition` of None deletes the job."""
@@ -112,7 +107,7 @@ class NodeThread:
 
     def _run(self) -> None:
         # In a new Gunicorn worker, `is_master` stays true until the worker is ready. Start the node only after that.
-        while gunicorn_processes.is_master():
+        while server_processes.is_master():
             if self._stopping.wait(RETRY_S):
                 return
         try:
@@ -129,7 +124,8 @@ class NodeThread:
         # Exit handlers run in reverse order, and the node has already registered its own. So `self.stop` sends the
         # last changes while the node is still running.
         call_at_exit(self.stop)
-        output = _OutputPrinter(node) if self._show_output else None
+        folder = Path(self._arguments.get("data_dir", DEFAULT_FOLDER)).absolute()
+        output = _OutputPrinter(node, folder) if self._show_output else None
         try:
             while self._send_next(client):
                 pass
@@ -194,8 +190,9 @@ class NodeThread:
 class _OutputPrinter:
     """Prints the last 2 KiB of the output of each scheduled function that has run on a node of this program."""
 
-    def __init__(self, node: NodeInThread) -> None:
-        self._node, self._stopped = node, threading.Event()
+    def __init__(self, node: NodeInThread, folder: Path | None = None) -> None:
+        self._node, self._stopped, self._folder = node, threading.Event(), folder
+        self._lock: int | None = None
         self._client: SyncClient | None = None
         threading.Thread(target=self._run, name="peercron-output", daemon=True).start()
 
@@ -208,8 +205,10 @@ class _OutputPrinter:
         while self._node.address is None:  # this process has no node yet
             if self._stopped.wait(RETRY_S):
                 return
-        scheme = self._node.urls[0].partition(":")[0]
-        self._client = client = SyncClient(f"{scheme}://{beside(self._node.address, HTTP_OFFSET)}")
+        while not self._is_chosen():
+            if self._stopped.wait(RETRY_S):
+                return
+        self._client = client = SyncClient(self._node.urls)
         while not self._stopped.is_set():
             try:
                 for event in client.events(kinds=["run"]):
@@ -217,6 +216,15 @@ class _OutputPrinter:
                         self._print(client, event["run"])
             except PeercronError:  # the node is starting, or this thread was too slow and missed events
                 self._stopped.wait(RETRY_S)
+        if self._lock is not None:
+            os.close(self._lock)
+
+    def _is_chosen(self) -> bool:
+        """Return whether this process prints. The processes of a host share a node, and only one of them does."""
+        if self._folder is not None:
+            with suppress(OSError):
+                self._lock = try_lock(self._folder / "node.output")
+        return self._folder is None or self._lock is not None
 
     def _print(self, client: SyncClient, run_id: str) -> None:
         with suppress(Refused):  # the cluster no longer keeps this run

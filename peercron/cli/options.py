@@ -46,7 +46,7 @@ class Options:
     @property
     def addresses(self) -> tuple[str, ...]:
         """The HTTP addresses of nodes, tried in order."""
-        return self.given_addresses or default_addresses()
+        return self.given_addresses or _addresses_here()
 
     @property
     def for_people(self) -> bool:
@@ -226,3 +226,16 @@ def common(*, root: bool = False, without: tuple[str, ...] = ()) -> Callable[[Co
         return command
 
     return decorate
+
+
+def _addresses_here() -> tuple[str, ...]:
+    """Return the addresses of the application that runs in the working directory, or else of a node on this host."""
+    if os.path.exists("peercron-data/node.json"):  # checked first, so that other commands start without these imports
+        from pathlib import Path
+
+        from peercron.client.node_directory import DEFAULT_FOLDER, read_record
+
+        record, serves = read_record(Path(DEFAULT_FOLDER))
+        if record is not None and serves:
+            return record.urls
+    return default_addresses()

@@ -8,9 +8,10 @@ from types import TracebackType
 
 from peercron.api import cluster
 from peercron.api.endpoint import NoQuery
+from peercron.client import application
 from peercron.client.background_retries import UnfinishedRequests
-from peercron.client.connection import AsyncConnection
-from peercron.client.default_addresses import application_addresses
+from peercron.client.connection import AsyncConnection, Finder
+from peercron.client.default_addresses import default_addresses
 from peercron.client.endpoints import call
 from peercron.client.events import stream_events
 from peercron.client.jobs import Jobs
@@ -22,8 +23,6 @@ from peercron.client.queues import Queue
 from peercron.client.request_encoding import seconds
 from peercron.client.session import SessionManager
 from peercron.client.shared_state import State
-from peercron.errors import ConfigError, Problem
-from peercron.text.decoding import TextError, decode_text
 from peercron.units import Duration
 
 
@@ -45,8 +44,10 @@ class Client:
 
     Args:
         addresses: HTTP addresses of one or more nodes. By default the client looks in this order: PEERCRON_ADDR,
-            PEERCRON_URL (set in every run), the cluster of this program's `peercron.Node`, a node on this machine.
+            PEERCRON_URL (set in every run), the cluster of this program's `peercron.Node`, that of the application
+            whose `peercron-data` is in the working directory or beside the program, a node on this machine.
         token: access token. Default: PEERCRON_TOKEN (set in every run), or else the content of PEERCRON_TOKEN_FILE.
+            Without one, the user of an application is root in the application's cluster.
         label: name of this program in lists of locks, like host/process. A label without a slash is expanded to
             host/LABEL-pid. Default: host/pid.
         timeout: time limit for a request with all its attempts.
@@ -72,12 +73,17 @@ class Client:
         waits_for_cluster: bool = False,
     ) -> None:
         self._attempt = attempt or ("", 0)
-        chosen = addresses if addresses is not None else _default_addresses()
+        chosen = addresses if addresses is not None else application.addresses_of_environment()
+        locate = chosen.application.locate if isinstance(chosen, application.ApplicationUrls) else None
+        if addresses is None and not chosen:
+            chosen, locate = default_addresses(), application.locate
         self._connection = AsyncConnection(
             chosen.split(",") if isinstance(chosen, str) else chosen,
-            token=token if token is not None else _default_token(),
+            token=token if token is not None else application.token_of_environment(),
             ca_file=ca_file if ca_file is not None else os.environ.get("PEERCRON_CACERT") or None,
             timeout_s=seconds(timeout),
+            # A program that passes a token, even an empty one, must not get the rights of root instead.
+            finder=Finder(locate, may_be_root=token is None) if locate is not None else None,
         )
         self._connection.waits_for_cluster = waits_for_cluster
         self.label: str = process_name(label)
@@ -162,20 +168,3 @@ class Client:
 
     def _owner(self, given: str | None) -> str:
         return given or f"{self.label}/{thread_name()}"
-
-
-def _default_addresses() -> str:
-    return os.environ.get("PEERCRON_ADDR") or os.environ.get("PEERCRON_URL") or ",".join(application_addresses())
-
-
-def _default_token() -> str:
-    """Return the token from the environment, or "". Raises ConfigError if it cannot read the token file."""
-    token, path = os.environ.get("PEERCRON_TOKEN", ""), os.environ.get("PEERCRON_TOKEN_FILE", "")
-    if token or not path:
-        return token
-    try:
-        with open(path, "rb") as file:
-            return decode_text(file.read()).strip()
-    except (OSError, TextError) as error:
-        reason = error.strerror if isinstance(error, OSError) else error
-        raise ConfigError([Problem("PEERCRON_TOKEN_FILE", f"cannot read {path}: {reason}")]) from None

@@ -7,12 +7,15 @@ import secrets
 import ssl
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final
+from dataclasses import replace
+from http import HTTPStatus
+from typing import Any, Final, NamedTuple
 
 import aiohttp
 from yarl import URL
 
 from peercron.api.frames import PATH as FRAMES_PATH
+from peercron.client.application import KEPT_S, POLL_S, START_S, Location
 from peercron.client.blocking_connection import Answer, is_base_url
 from peercron.client.errors import (
     CUT_OFF,
@@ -46,6 +49,14 @@ HEARTBEAT_S: Final = 10.0
 LINE_BYTES_MAX: Final = 4 * 1024 * 1024
 
 
+class Finder(NamedTuple):
+    """Finds the cluster of an application, whose addresses may change."""
+
+    locate: Callable[[], Location]
+    #: True: without a token, the connection sends the application's root credential.
+    may_be_root: bool
+
+
 class AsyncConnection:
     """Sends requests to the nodes of a cluster until one of them answers.
 
@@ -56,11 +67,22 @@ class AsyncConnection:
         token: access token. Empty: none.
         ca_file: certificate authority (PEM) for https addresses.
         timeout_s: time limit for a request with all its attempts.
+        finder: if given, its addresses replace `addresses` before each request.
     """
 
     def __init__(
-        self, addresses: Sequence[str], *, token: str = "", ca_file: str | None = None, timeout_s: float = 5.0
+        self,
+        addresses: Sequence[str],
+        *,
+        token: str = "",
+        ca_file: str | None = None,
+        timeout_s: float = 5.0,
+        finder: Finder | None = None,
     ) -> None:
+        self._locate = finder.locate if finder is not None else None
+        self._is_root = finder is not None and finder.may_be_root and not token
+        #: The result of the last search is valid until this time of the event loop.
+        self._located_until_s = 0.0
         self.addresses: tuple[str, ...] = tuple(map(_base_url, addresses))
         if not self.addresses:
             raise ConfigError([Problem("addresses", "at least one address is required, like http://host:8400")])
@@ -110,6 +132,7 @@ class AsyncConnection:
             OutcomeUnknown: the write may have been carried out, but no node has confirmed it.
             Refused, ConfigError, Compacted: a node refused the request.
         """
+        await self._find_application()
         retries = RetryLoop(asyncio.get_running_loop().time, self._timeout_s)
         key = {} if method in SAFE else {"Idempotency-Key": secrets.token_hex(16)}
         request = Request(method, path, body, params, {**self._headers, **key, **(headers or {})}, on_accepted)
@@ -120,6 +143,7 @@ class AsyncConnection:
             retries.is_endless = self.waits_for_cluster
             if (next_try := retries.next_try(self._in_order(), self._parts(method), waits_for_start=True)) is None:
                 await asyncio.sleep(PAUSE_S)
+                request = await self._follow_application(request, retries)
                 continue
             address, share_s = next_try
             try:
@@ -132,6 +156,46 @@ class AsyncConnection:
             except WITHOUT_EFFECT as error:
                 retries.record(error)
                 self.skip_node(address)
+
+    async def _find_application(self) -> bool:
+        """Update the addresses and the root credential. Returns whether this had to wait for a node that was starting.
+
+        Raises Unreachable if the application has no node.
+        """
+        now_s = asyncio.get_running_loop().time
+        if self._locate is None or now_s() < self._located_until_s:
+            return False
+        until_s, has_waited = now_s() + START_S, False
+        while (location := self._locate()).is_starting and now_s() < until_s and not self._closed:
+            has_waited = True
+            await asyncio.sleep(POLL_S)
+        if not location.addresses:
+            raise Unreachable(location.problem)
+        if location.addresses != self.addresses:
+            self.addresses, self._first = location.addresses, 0
+        if self._is_root:
+            self._headers = authorization(location.credential)
+        self._ca_file = self._ca_file or location.ca_file or None
+        self._located_until_s = now_s() + KEPT_S
+        return has_waited
+
+    async def _follow_application(self, request: Request, retries: RetryLoop) -> Request:
+        """Before another round of tries: wait for a node that restarts. Returns the request for that round."""
+        self._located_until_s = 0.0
+        while True:
+            try:
+                if await self._find_application():
+                    retries.extend()
+            except Unreachable as error:
+                if not self.waits_for_cluster:
+                    raise retries.unknown or error from None
+                await asyncio.sleep(PAUSE_S)
+            else:
+                return replace(request, headers={**request.headers, **self._headers}) if self._is_root else request
+
+    def _prefer(self, address: str) -> None:
+        """Make later requests start at this node."""
+        self._first = self.addresses.index(address) if address in self.addresses else 0
 
     async def _await_live_node(self, retries: RetryLoop) -> None:
         """Find a live node. If another request is already searching, wait for its result instead.
@@ -163,7 +227,7 @@ class AsyncConnection:
                 retries.record(error)
                 continue
             except PeercronError:  # an error response, too, shows that the node is alive
-                self._first = self.addresses.index(address)
+                self._prefer(address)
             return
 
     async def stream_lines(self, path: str, params: Mapping[str, str]) -> AsyncGenerator[bytes, None]:
@@ -172,6 +236,7 @@ class AsyncConnection:
         Never ends normally. Raises Unreachable if the stream ends, breaks off or is silent for STREAM_SILENCE_S. If no
         node provides a stream, raises the same errors as `request`.
         """
+        await self._find_application()
         last: PeercronError = Unreachable()
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=STREAM_SILENCE_S)
         for address in self._in_order():
@@ -192,7 +257,7 @@ class AsyncConnection:
                     _raise_if_foreign(response, address, "GET")
                     if response.status >= 400:
                         raise error_of(response.status, await response.read(), shown_address(address))
-                    self._first = self.addresses.index(address)
+                    self._prefer(address)
                     async for line in response.content:
                         yield line
                     last = Unreachable(f"{shown_address(address)} ended the stream")
@@ -207,7 +272,7 @@ class AsyncConnection:
 
     def skip_node(self, address: str = "") -> None:
         """Make later requests start at the node after `address`. By default, skip the node that is now tried first."""
-        place = self.addresses.index(address) if address else self._first
+        place = self.addresses.index(address) if address in self.addresses else self._first
         self._first = (place + 1) % len(self.addresses)
 
     async def close(self) -> None:
@@ -234,13 +299,16 @@ class AsyncConnection:
                 self._separate_count -= 1
         else:
             frame = await connection.request(request, timeout_s)
+            if frame.status == HTTPStatus.UNAUTHORIZED and self._is_root:
+                await connection.close()
+                raise Unreachable(f"the root credential of the connection to {shown_address(address)} has expired")
             headers = {"peercron-index": str(self._index)}
             for name, text in frame.headers.items():
                 headers[name.lower()] = text
             answer = Answer(frame.status, headers, frame.body)
         if answer.status >= 400:
             raise error_of(answer.status, answer.body, shown_address(address), request.method)
-        self._first = self.addresses.index(address)
+        self._prefer(address)
         return answer
 
     async def _send_separately(self, address: str, request: Request, timeout_s: float) -> Answer:

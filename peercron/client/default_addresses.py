@@ -1,13 +1,10 @@
-"""Finds the cluster for a program that was given no address.
-
-A program with an embedded node uses that node's cluster. Any other program uses the cluster of the node on this host.
-"""
+"""Finds the node on this host, for a program that was given no address and belongs to no application."""
 
 from __future__ import annotations
 
 import ipaddress
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -17,19 +14,6 @@ HTTP_PORT: Final = 8400
 DEFAULT_ADDRESS: Final = f"http://127.0.0.1:{HTTP_PORT}"
 #: State of a listening socket in /proc/net/tcp.
 _LISTENING: Final = "0A"
-#: HTTP addresses of the cluster to which the node of this application belongs. Empty: the application has no node.
-_application: tuple[str, ...] = ()
-
-
-def set_application_addresses(addresses: Sequence[str]) -> None:
-    """Set the default addresses for clients in this program. The embedded node may use other ports than 8400."""
-    global _application  # noqa: PLW0603 - `enqueue` and `Client` get no handle of the node
-    _application = tuple(addresses)
-
-
-def application_addresses() -> tuple[str, ...]:
-    """Return the addresses of the application's cluster, or `default_addresses()` if the application has no node."""
-    return _application or default_addresses()
 
 
 def default_addresses() -> tuple[str, ...]:

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from threading import Event
 from typing import Any
 
+from peercron.client import application
+from peercron.client.application import POLL_S, START_S, Location
 from peercron.client.blocking_connection import Connection
-from peercron.client.default_addresses import application_addresses
+from peercron.clock import SystemClock
+from peercron.errors import Unreachable
 
 
 def request(
@@ -23,11 +27,33 @@ def request(
 ) -> Any:
     """Send a request to the cluster that `Client()` would use. Returns the JSON of the answer, or None if it is empty.
 
-    `wait_s` is added to the timeout, for a request that blocks at the node. `Connection.request` describes the other
-    arguments and the errors.
+    Waits for a node that is starting. `wait_s` is added to the timeout, for a request that blocks at the node.
+    `Connection.request` describes the other arguments and the errors.
     """
-    given = os.environ.get("PEERCRON_ADDR") or os.environ.get("PEERCRON_URL")
-    addresses = given.split(",") if given else application_addresses()
-    connection = Connection(addresses, timeout_s, os.environ.get("PEERCRON_TOKEN", ""))
-    answer = connection.request(method, path, body, params=params, headers=headers, answer_s=wait_s, again=again)
-    return answer.json if answer.body else None
+    given, clock = application.addresses_of_environment(), SystemClock()
+    locate: Callable[[], Location] = (lambda: Location(tuple(given.split(",")))) if given else application.locate
+    began_s = ready_s = clock.monotonic()
+    while True:
+        location = locate()
+        if location.is_starting and clock.monotonic() < began_s + START_S:
+            ready_s = clock.monotonic()
+        else:
+            try:
+                answer = connect(location, timeout_s).request(
+                    method, path, body, params=params, headers=headers, answer_s=wait_s, again=again
+                )
+            except Unreachable:  # the request had no effect, and the node may be restarting
+                if not location.addresses or clock.monotonic() >= ready_s + timeout_s:
+                    raise
+            else:
+                return answer.json if answer.body else None
+        Event().wait(POLL_S)
+
+
+def connect(location: Location, timeout_s: float) -> Connection:
+    """Return a connection to this location. Raises Unreachable if it has no address."""
+    if not location.addresses:
+        raise Unreachable(location.problem)
+    urls = [url if "://" in url else f"http://{url}" for url in map(str.strip, location.addresses)]
+    token = application.token_of_environment() or location.credential
+    return Connection(urls, timeout_s, token, os.environ.get("PEERCRON_CACERT") or location.ca_file or None)

@@ -26,10 +26,12 @@ class RetryLoop:
         self._now_s, self._timeout_s = now_s, timeout_s
         #: True: when the timeout is over, it begins again, unless the nodes have answered that they are busy.
         self.is_endless = False
+        self._was_extended = False
         #: The address of the current try, and when the try began.
         self._address, self._began_s = "", now_s()
         self.failover = Failover(self._began_s, timeout_s)
-        self._unknown: OutcomeUnknown | None = None
+        #: The error of a try that may have been carried out.
+        self.unknown: OutcomeUnknown | None = None
         #: The addresses of the current round, and those that it has not tried yet. Empty: no round is under way.
         self._round: Sequence[str] = ()
         self._left: Sequence[str] = ()
@@ -55,13 +57,18 @@ class RetryLoop:
         if (left := self._left) and (is_new_round or not failover.is_over(self._now_s())):
             self._left = left[1:]
             return self._begin(left, parts)
-        all_down = failover.is_hopeless(self._round) or (failover.no_node_answered and self._unknown is not None)
+        all_down = failover.is_hopeless(self._round) or (failover.no_node_answered and self.unknown is not None)
         if (all_down and not waits_for_start) or failover.is_over(self._now_s() + PAUSE_S):
             if not self.is_endless or isinstance(failover.error, Busy):
-                raise self._unknown or failover.error
+                raise self.unknown or failover.error
             self.failover = Failover(self._now_s(), self._timeout_s)
         self._round = ()
         return None
+
+    def extend(self) -> None:
+        """Let the timeout begin again, because the request has waited for a node to start. It does so only once."""
+        if not self._was_extended:
+            self._was_extended, self.failover = True, Failover(self._now_s(), self._timeout_s)
 
     def _begin(self, left: Sequence[str], parts: int) -> Try:
         self._address, self._began_s = left[0], self._now_s()
@@ -73,5 +80,5 @@ class RetryLoop:
 
     def record_unknown(self, error: OutcomeUnknown, request: Request, retry_headers: Mapping[str, str]) -> Request:
         """Record that the current try may have been carried out. Returns the request for the further tries."""
-        self._unknown = error
+        self.unknown = error
         return replace(request, headers={**request.headers, **retry_headers})

@@ -139,6 +139,8 @@ class Settings:
     seed: Path | None = None
     #: The cluster secret, or None if none was given. None requires `insecure`, unless every address is loopback.
     secret: bytes | None = field(default=None, repr=False)
+    #: The file from which `secret` was read. None: there is no secret, or it comes from the environment.
+    secret_file: Path | None = None
     #: File to which each founder writes the first access token of a new cluster. None: the cluster begins without one.
     first_token: Path | None = None
     insecure: bool = False
@@ -373,6 +375,7 @@ class _SettingsReader(ValueReader):
             imports=imports,
             seed=seed,
             secret=secret,
+            secret_file=None if self.has_literal_secret(environ) else self.get("secret_file"),
             tls_cert=tls[0],
             tls_key=tls[1],
             tls_ca=tls[2],
@@ -500,12 +503,17 @@ class _SettingsReader(ValueReader):
             )
         return secret
 
+    def has_literal_secret(self, environ: Mapping[str, str]) -> bool:
+        """Return whether the secret is that of PEERCRON_SECRET. Only the flag --secret-file overrides it."""
+        has_flag = self.get("secret_file") and self.values["secret_file"].origin.startswith("flag")
+        return bool(environ.get("PEERCRON_SECRET", "").strip()) and not has_flag
+
     def given_secret(self, environ: Mapping[str, str]) -> bytes | None:
         literal = environ.get("PEERCRON_SECRET", "").strip()
         path: Path | None = self.get("secret_file")
         if literal and path and self.values["secret_file"].origin.startswith("environment"):
             self.wrong("secret_file", "PEERCRON_SECRET is set too; give only one of them")
-        if literal and not (path and self.values["secret_file"].origin.startswith("flag")):
+        if self.has_literal_secret(environ):
             return os.fsencode(literal)  # the original bytes, even if they are not UTF-8
         if path is None:
             return None

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import signal
 import sys
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Literal, NamedTuple, TypeVar
@@ -25,7 +25,7 @@ from peercron.daemon.disconnect_when_killed import free_memory_last
 from peercron.daemon.long_turns import LongTurnLog
 from peercron.daemon.loopback_hostname import listen_for_members
 from peercron.daemon.python_gc import GcTuning, gc_paused
-from peercron.daemon.signals import Signals
+from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.daemon.systemd import SystemdReporter, report_loading
 from peercron.errors import (
     ConfigError,
@@ -41,6 +41,7 @@ from peercron.errors import (
     Refused,
     TooOld,
 )
+from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
 from peercron.execution.guardian_restart import GuardianNotStarted
 from peercron.host.full_disk_errors import disk_full
@@ -94,6 +95,14 @@ class RunningNode(NamedTuple):
     background: BackgroundTasks
 
 
+class Host(NamedTuple):
+    """The further parts of a node that serves the processes of an application; see `daemon.host_node`."""
+
+    attached: AttachedProcesses
+    #: Runs from the start of the node until it begins to stop.
+    serve: Callable[[RunningNode], Coroutine[Any, Any, None]]
+
+
 async def run_node(settings: Settings) -> int:
     """Run one node until SIGTERM, SIGINT or SIGUSR2, and return the exit code.
 
@@ -112,6 +121,17 @@ async def run_node(settings: Settings) -> int:
     """
     received = Signals.unset()
     signals = received.handle()
+    try:
+        return await run_until_stopped(settings, received, signals)
+    finally:
+        # Ignore further signals, because a second SIGTERM would change the exit code.
+        signals.ignore()
+
+
+async def run_until_stopped(
+    settings: Settings, received: Signals, signals: SignalHandlers, host: Host | None = None
+) -> int:
+    """Like `run_node`, for a caller that handles the signals already."""
     raise_soft_limit()
     set_time_slice(SHORT_NS)
     for warning in settings.warnings:
@@ -125,15 +145,13 @@ async def run_node(settings: Settings) -> int:
         if certificates is not None:
             signals.handlers[signal.SIGHUP] = partial(_reload, certificates, received)
             renewal = asyncio.create_task(certificates.watch())
-        return await _start_and_run(settings, certificates, received, reporter)
+        return await _start_and_run(settings, certificates, received, reporter, host)
     except ConfigError as error:
         return _exit(error, USAGE)
     finally:
         if renewal is not None:
             renewal.cancel()
         reporter.stop()
-        # Ignore further signals, because a second SIGTERM would change the exit code.
-        signals.ignore()
 
 
 def _reload(certificates: NodeCertificates, received: Signals) -> None:
@@ -142,10 +160,14 @@ def _reload(certificates: NodeCertificates, received: Signals) -> None:
 
 
 async def _start_and_run(
-    settings: Settings, certificates: NodeCertificates | None, received: Signals, reporter: SystemdReporter
+    settings: Settings,
+    certificates: NodeCertificates | None,
+    received: Signals,
+    reporter: SystemdReporter,
+    host: Host | None,
 ) -> int:
     try:
-        running = await _start(settings, certificates, received.stopping)
+        running = await _start(settings, certificates, received.stopping, host)
     except OSError as error:
         full = disk_full(error, settings.data_dir)
         return _exit_disk_full(full) if full is not None else _exit(error, FAILED)
@@ -158,14 +180,14 @@ async def _start_and_run(
     if running is None:
         return 0
     reporter.api = running.api
-    return await _run(running, received, reporter)
+    return await _run(running, received, reporter, host)
 
 
 async def _start(
-    settings: Settings, certificates: NodeCertificates | None, stopping: asyncio.Event
+    settings: Settings, certificates: NodeCertificates | None, stopping: asyncio.Event, host: Host | None = None
 ) -> RunningNode | None:
     """Start a node, its HTTP server and its background tasks. Return None if a signal arrived before it had joined."""
-    dependencies = NodeDependencies(settings, certificates=certificates)
+    dependencies = NodeDependencies(settings, certificates=certificates, attached=host.attached if host else None)
     if settings.rejoin:
         settings = dependencies.settings = prepare_rejoin(settings, dependencies)
     if settings.expect:
@@ -194,7 +216,7 @@ async def _start(
     return RunningNode(node, api, server, background)
 
 
-async def _run(running: RunningNode, received: Signals, reporter: SystemdReporter) -> int:
+async def _run(running: RunningNode, received: Signals, reporter: SystemdReporter, host: Host | None = None) -> int:
     """Wait for a signal, or until the node must exit. Then stop the node and return the exit code."""
     node, api, server, background = running
     gc_tuning = GcTuning()
@@ -214,6 +236,7 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
         _apply_seed(api),
         api.import_jobs(),
         _reload_modules(api, received.reloading),
+        *([host.serve(running)] if host is not None else []),
     ]
     tasks = [asyncio.get_running_loop().create_task(duty) for duty in duties]
     for task in tasks:

@@ -3,8 +3,8 @@
     async with peercron.Node(jobs=[nightly_report]) as node:
         ...
 
-Each process of the application has a node, up to 32 in all. When a process ends, its node ends too, and another process
-can claim the node's address.
+A host has one node for each application, which its data directory identifies. The application's processes attach to
+that node. The first one starts it, and it ends after the last one.
 """
 
 from __future__ import annotations

@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from peercron.embedded.server_processes import RELOADED
 from peercron.errors import ConfigError, Problem
 
 #: Environment variable. "1": the processes of an application have nodes. "0": they have none.
@@ -25,8 +26,6 @@ _CLASS_PROCESS: Final = ("peercron.execution.class_process", "peercron.execution
 #: The programs that run management commands.
 _DJANGO: Final = ("manage.py", "django-admin", "django")
 _FLASK: Final = "flask"
-#: Variables by which the reloaders of Django and Flask mark the process that serves requests.
-_RELOADED: Final = ("RUN_MAIN", "WERKZEUG_RUN_MAIN")
 
 
 def is_enabled(argument: bool | None) -> bool:
@@ -64,7 +63,7 @@ def serves_requests(command: Sequence[str], environ: Mapping[str, str]) -> bool:
         is_server, reloads = "run" in words, _flask_reloads(words, environ)
     else:
         return not program.endswith(_UNITTEST)
-    return is_server and (not reloads or any(environ.get(name) == "true" for name in _RELOADED))
+    return is_server and (not reloads or any(environ.get(name) == "true" for name in RELOADED))
 
 
 def _flask_reloads(words: Sequence[str], environ: Mapping[str, str]) -> bool:

@@ -12,12 +12,14 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
-from typing import Final, ParamSpec
+from typing import TYPE_CHECKING, Any, Final, ParamSpec
 
-from peercron.client import Client, SyncClient
-from peercron.embedded import gunicorn_processes
-from peercron.embedded.node import STOP_S, Node, wait_for_leader
+from peercron.embedded import server_processes
+from peercron.embedded.node import STOP_S, Node
 from peercron.errors import ConfigError, Problem
+
+if TYPE_CHECKING:
+    from peercron.client import SyncClient
 
 P = ParamSpec("P")
 #: Timeout for a forked worker of Gunicorn to become ready, and the pause between two checks.
@@ -29,45 +31,50 @@ log = logging.getLogger(__name__)
 
 
 class NodeInThread:
-    """The handle of this process's node, which `start_in_thread` returns.
+    """The handle that `start_in_thread` returns.
 
-    After a fork, the handle also works in the child, with a new client. The parent's node keeps running in the parent.
+    After a fork, the handle also works in the child, with a new client. Only the workers of a server attach anew. Other
+    children run no jobs, unless they call `start_in_thread` themselves.
     """
 
     def __init__(self, create: Callable[[], Node]) -> None:
         self._create = create
         self._node = create()
-        #: False: this process runs no node, for example because it is a test or a management command.
+        #: False: this process does not attach, for example because it is a test or a management command.
         self.enabled: bool = self._node.enabled
-        #: Addresses (`host:port`) at which the nodes of the cluster reach each other.
-        self.peers: tuple[str, ...] = self._node.peers
-        #: URLs of the HTTP servers of these nodes.
-        self.urls: list[str] = self._node.urls
         self._thread: _NodeThread | None = None
         self._client: SyncClient | None = None
         self._lock = threading.Lock()
-        #: True: this process is the master of Gunicorn, and its workers start nodes.
-        self._is_for_workers = False
+        self._pid = os.getpid()
         #: In a forked process: the node, thread and client of the parent. They are kept referenced, because finalizing
         #: them in the child would disturb the parent.
         self._inherited: list[object] = []
 
     @property
+    def peers(self) -> tuple[str, ...]:
+        """Addresses (`host:port`) at which the nodes of the cluster reach each other."""
+        return self._node.peers
+
+    @property
+    def urls(self) -> list[str]:
+        """URLs of the HTTP servers of these nodes."""
+        return self._node.urls
+
+    @property
     def address(self) -> str | None:
-        """The address of this process's node, or None if this process has no node or has not claimed an address yet."""
+        """The address of this host's node, or None if this process is not attached or the node has no address yet."""
         return self._thread.node.address if self._thread is not None else None
 
     @property
     def running_addresses(self) -> list[str]:
-        """The addresses of all nodes in this process.
-
-        There can be several: if another process of this host ends or never starts, this process may run its node too.
-        """
+        """A list with `address`, or an empty one."""
         return self._thread.node.running_addresses if self._thread is not None else []
 
     @property
     def client(self) -> SyncClient:
-        """A client of the cluster. It works in any thread, and also without a node in this process."""
+        """A client of the cluster. It works in any thread, and also in a process that is not attached."""
+        from peercron.client import SyncClient
+
         with self._lock:
             if self._client is None:
                 self._client = SyncClient(self.urls)
@@ -75,40 +82,43 @@ class NodeInThread:
 
     def ready(self, timeout_s: float = 30.0) -> None:
         """Wait until the cluster has a leader. Raises TimeoutError after `timeout_s` seconds."""
-
-        async def wait() -> None:
-            async with Client(self.urls) as client:
-                await wait_for_leader(client, timeout_s)
-
-        asyncio.run(wait())
+        asyncio.run(self._node.ready(timeout_s))
 
     def stop(self) -> None:
-        """Stop the node now. Calling this is optional: the node also stops when the program ends."""
+        """Leave the node now. Calling this is optional: the process also leaves when it ends."""
         thread, self._thread = self._thread, None
-        if thread is not None:
+        if thread is not None and self._pid == os.getpid():
             thread.stop()
 
     def start(self) -> None:
-        """Start the node, if this process should have one. Gunicorn's master leaves that to its workers."""
+        """Attach, if this process should. The master of a server leaves that to its workers."""
         _handles.append(self)
         if not self.enabled:
             return
-        self._is_for_workers = gunicorn_processes.is_master()
-        if not self._is_for_workers:
+        if server_processes.lacks_threads():
+            log.warning("uWSGI stops threads between requests, so jobs wait: start it with --enable-threads")
+        if server_processes.is_master():
+            server_processes.call_in_workers(self._start_in_worker)
+            if not server_processes.may_change_user():
+                self._node._start_on_request()  # noqa: SLF001 - not for users
+        else:
             _check_threads()
             self._thread = _NodeThread(self._node)
-            self._thread.started.result()
             call_at_exit(self.stop)
+            self._thread.started.result()
 
     def after_fork(self) -> None:
-        """Replace the objects that this process inherited in a fork. If it is a Gunicorn worker, also start a node."""
+        """Replace the objects that this process inherited in a fork."""
         self._inherited += [self._node, self._thread, self._client]
         self._node, self._thread, self._client, self._lock = self._create(), None, None, threading.Lock()
-        if self._is_for_workers:
-            self._is_for_workers = False
-            self._thread = _NodeThread(self._node, is_ready=lambda: not gunicorn_processes.is_master())
-            self._thread.started.add_done_callback(_log_error)
-            call_at_exit(self.stop)
+        self._pid = os.getpid()
+
+    def _start_in_worker(self) -> None:
+        self.after_fork()
+        self._node._expect_attachment()  # noqa: SLF001 - not for users
+        self._thread = _NodeThread(self._node, is_ready=lambda: not server_processes.is_master())
+        self._thread.started.add_done_callback(_log_error)
+        call_at_exit(self.stop)
 
 
 def _log_error(started: Future[None]) -> None:
@@ -175,7 +185,8 @@ def _after_fork() -> None:
         handle.after_fork()
 
 
-os.register_at_fork(after_in_child=_after_fork)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)
 
 
 def _with_arguments_of(_: Callable[P, Node]) -> Callable[[Callable[..., NodeInThread]], Callable[P, NodeInThread]]:
@@ -183,11 +194,13 @@ def _with_arguments_of(_: Callable[P, Node]) -> Callable[[Callable[..., NodeInTh
 
 
 @_with_arguments_of(Node)
-def start_in_thread(*args: object, **keys: object) -> NodeInThread:
-    """Start a `Node` for a program without an event loop, such as Django or Flask. The node stops with the program.
+def start_in_thread(*args: Any, **keys: Any) -> NodeInThread:
+    """Start a `Node` for a program without an event loop, such as Django or Flask. It stops with the program.
 
-    Takes the arguments of `Node`. Gunicorn's workers get a node each, also with `--preload`.
+    Takes the arguments of `Node`. Under Gunicorn and uWSGI the workers attach, also if the master calls this function.
     """
-    handle = NodeInThread(partial(Node, *args, **keys))  # type: ignore[arg-type]
+    handle = NodeInThread(partial(Node, *args, **keys))
+    if keys.get("enabled") is None and server_processes.is_helper():
+        handle.enabled = False
     handle.start()
     return handle

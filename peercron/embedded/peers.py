@@ -10,8 +10,10 @@ from peercron.core.limits import MEMBERS_MAX
 from peercron.errors import ConfigError, Problem
 from peercron.net.address import is_loopback, join_address, split_address
 
-#: Addresses of a cluster on one host.
+#: The addresses of release 0.3.0 on one host. A new node starts its search for free ports at the first.
 DEFAULT: Final = ("127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402")
+#: A node's HTTP port is its peer port plus this offset. `peercron node` has the same default.
+HTTP_OFFSET: Final = 1_000
 PEERS: Final = "PEERCRON_PEERS"
 EXPECT: Final = "PEERCRON_EXPECT"
 
@@ -24,10 +26,10 @@ class Peers:
     #: Number of nodes that start a new cluster together, if `addresses` are DNS names. It is 0 if `addresses` lists the
     #: founders themselves.
     expect: int = 0
-    #: True: the node at the first address founds the cluster alone, and the nodes at the other addresses join it later.
-    #: So a single process is enough for a cluster. This is safe only if all addresses belong to this host, where locked
-    #: files prevent a second cluster.
-    grows: bool = False
+    #: True: all addresses are on loopback. The cluster then has one node, at the first address.
+    is_one_host: bool = False
+    #: False: the addresses are DEFAULT, and the node may take other ports.
+    is_given: bool = True
 
 
 def read_peers(peers: str | Sequence[str] | None, expect: int | None, environ: Mapping[str, str]) -> Peers:
@@ -42,7 +44,7 @@ def read_peers(peers: str | Sequence[str] | None, expect: int | None, environ: M
         ConfigError: an address or the number is invalid.
 
     >>> read_peers("app:7400", None, {"PEERCRON_EXPECT": "3"})
-    Peers(addresses=('app:7400',), expect=3, grows=False)
+    Peers(addresses=('app:7400',), expect=3, is_one_host=False, is_given=True)
     """
     label = "peers" if peers is not None else PEERS
     given = peers if peers is not None else environ.get(PEERS) or DEFAULT
@@ -57,7 +59,8 @@ def read_peers(peers: str | Sequence[str] | None, expect: int | None, environ: M
     if not addresses:
         raise ConfigError([Problem(label, "at least one address is required, like 127.0.0.1:7400")])
     number = _expect(expect, environ)
-    return Peers(addresses, number, grows=not number and all(is_loopback(split_address(each)[0]) for each in addresses))
+    is_one_host = not number and all(is_loopback(split_address(each)[0]) for each in addresses)
+    return Peers(addresses, number, is_one_host, is_given=peers is not None or bool(environ.get(PEERS) or number))
 
 
 def _expect(given: int | None, environ: Mapping[str, str]) -> int:

@@ -19,8 +19,8 @@ from peercron.host.machine import machine_identity
 SESSION_STEP: Final = 1_000_000
 #: At each boot, the kernel puts a new random id into this file.
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
-#: Maximum number of tries to lock the node's directory, and the pause between two tries. One try is not enough: an
-#: application with embedded nodes takes this lock for a moment to test whether a node runs (`embedded.address_claims`).
+#: Maximum number of tries to lock the node's directory, and the pause between two tries. One try is not enough: the
+#: node of an application takes this lock for a moment to test whether another node still runs.
 LOCK_TRIES, LOCK_PAUSE_S = 10, 0.02
 
 

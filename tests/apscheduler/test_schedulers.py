@@ -347,7 +347,7 @@ def test_a_scheduler_in_gunicorns_master_starts_in_each_worker(monkeypatch: pyte
     monkeypatch.setattr(node_thread, "start_in_thread", start_in_thread)
     monkeypatch.setattr(node_thread, "RETRY_S", 0)
     is_master = Mock(side_effect=[True, True, False])
-    monkeypatch.setattr(node_thread, "gunicorn_processes", Mock(is_master=is_master))
+    monkeypatch.setattr(node_thread.server_processes, "is_master", is_master)
     thread = node_thread.NodeThread({}, (), show_output=False)
     thread.start()
     assert not began.is_set()

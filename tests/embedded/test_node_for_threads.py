@@ -12,10 +12,9 @@ from typing import Any
 
 import pytest
 
-from peercron.embedded import gunicorn_processes, node_for_threads
+from peercron.embedded import node_for_threads, server_processes
 from peercron.embedded.node_for_threads import NodeInThread
 from peercron.errors import ConfigError, PeercronError
-from peercron.execution.host_processes import descendants
 
 #: Exit status of a child whose check has failed.
 FAILED = 1
@@ -29,6 +28,10 @@ class FakeNode:
 
     def __init__(self, error: Exception | None = None) -> None:
         self.error, self.events, self.address = error, [], None
+
+    def _start_on_request(self) -> None: ...
+
+    def _expect_attachment(self) -> None: ...
 
     async def __aenter__(self) -> FakeNode:
         if self.error:
@@ -105,7 +108,7 @@ def test_a_forked_process_has_a_client_of_its_own_and_leaves_the_node_alone() ->
 
 def test_the_workers_of_a_preloading_master_have_nodes_and_the_master_has_none(monkeypatch: pytest.MonkeyPatch) -> None:
     master = os.getpid()
-    monkeypatch.setattr(gunicorn_processes, "is_master", lambda: os.getpid() == master)
+    monkeypatch.setattr(server_processes, "is_master", lambda: os.getpid() == master)
     handle = NodeInThread(FakeNode)
     handle.start()
     assert handle.address is None
@@ -135,38 +138,29 @@ def test_gunicorn_workers_are_told_from_the_master_by_their_signal_handlers(monk
     try:
         for handler, is_master in ((signal.SIG_DFL, True), (Arbiter().signal, True), (Worker().handle_usr1, False)):
             signal.signal(signal.SIGUSR1, handler)
-            assert not gunicorn_processes.is_master(), "this is not Gunicorn"
+            assert not server_processes.is_master(), "this is not Gunicorn"
             with monkeypatch.context() as patch:
-                patch.setitem(gunicorn_processes.sys.modules, "gunicorn.arbiter", object())  # type: ignore[attr-defined]
-                assert gunicorn_processes.is_master() is is_master
+                patch.setitem(server_processes.sys.modules, "gunicorn.arbiter", object())  # type: ignore[attr-defined]
+                assert server_processes.is_master() is is_master
     finally:
         signal.signal(signal.SIGUSR1, before)
 
 
-def test_gunicorn_has_successors_while_it_has_more_workers_than_it_should(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The process of this test is the master. It has two workers at first, and should have one."""
-    # Other tests may have left child processes of this process. They count as workers, too.
-    children = [process for process in descendants(os.getpid()) if process.parent == os.getpid()]
-
-    class Worker:
-        ppid = os.getpid()
-        cfg = SimpleNamespace(workers=len(children) + 1)
-
-        def handle_usr1(self, *_: Any) -> None: ...
-
-    assert not gunicorn_processes.has_successors(), "this is not Gunicorn"
-    monkeypatch.setitem(gunicorn_processes.sys.modules, "gunicorn.arbiter", object())  # type: ignore[attr-defined]
-    monkeypatch.setattr(gunicorn_processes.signal, "getsignal", lambda _: Worker().handle_usr1)  # type: ignore[attr-defined]
-    workers = [subprocess.Popen(["sleep", "60"]) for _ in range(2)]
-    try:
-        assert gunicorn_processes.has_successors()
-        workers[0].kill()
-        workers[0].wait()
-        assert not gunicorn_processes.has_successors()
-    finally:
-        for worker in workers:
-            worker.kill()
-            worker.wait()
+def test_the_workers_of_uwsgi_attach_and_keep_the_hook_of_the_application(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The master must start no thread: uWSGI forks without telling Python, and a worker would wait for it at exit."""
+    worker, called = [0], []
+    uwsgi = SimpleNamespace(worker_id=lambda: worker[0], post_fork_hook=lambda: called.append("own hook"))
+    monkeypatch.setitem(sys.modules, "uwsgi", uwsgi)
+    monkeypatch.setitem(sys.modules, "uwsgidecorators", None)
+    handle = NodeInThread(FakeNode)
+    handle.start()
+    uwsgi.post_fork_hook()  # in a mule
+    assert handle._thread is None
+    worker[0] = 1
+    uwsgi.post_fork_hook()
+    handle._thread.started.result()
+    handle.stop()
+    assert called == ["own hook", "own hook"]
 
 
 def test_the_node_can_use_threads_while_the_program_ends() -> None:

@@ -1,8 +1,14 @@
-"""An application that runs a node: `python -m tests.system.embedded_app PEERS FOLDER`. It runs until SIGTERM."""
+"""An application that attaches to its node. It is a program that runs until SIGTERM, and an ASGI and a WSGI app.
+
+APP_DATA is its data directory, APP_NAME appears in its calls, and APP_PEERS is the argument `peers`. APP_PORTS replaces
+the default ports, which belong to the machine. Release 0.3.0 can run this file too.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import json
+import logging
 import os
 import signal
 import sys
@@ -10,6 +16,11 @@ from pathlib import Path
 
 import peercron
 from peercron import every, job
+from peercron.embedded import peers
+
+FOLDER = Path(os.environ.get("APP_DATA", "."))
+if ports := os.environ.get("APP_PORTS"):
+    peers.DEFAULT = tuple(ports.split(","))
 
 
 @every("1s", misfire={"policy": "all"})  # on a busy machine, the cluster may have no leader for a second
@@ -18,18 +29,45 @@ def tick() -> None:
 
 
 @job
-async def greet(name: str, times: int = 1) -> dict[str, str]:
-    return {"text": " ".join([f"hello {name}"] * times)}
+def note(text: str) -> None:
+    with open(FOLDER / "calls", "a", encoding="utf-8") as file:
+        file.write(f"{text} in {os.environ['APP_NAME']}\n")
 
 
-async def main(peers: str, folder: str) -> None:
+def arguments():
+    options = os.environ.get("APP_OPTIONS", "").split()
+    return {"peers": os.environ.get("APP_PEERS"), "jobs": [tick, note], "data_dir": FOLDER, "options": options}
+
+
+def report(node) -> None:
+    facts = {"address": node.address, "urls": node.urls, "aiohttp": "aiohttp" in sys.modules}
+    (FOLDER / f"{os.getpid()}.new").write_text(json.dumps(facts), encoding="ascii")
+    (FOLDER / f"{os.getpid()}.new").rename(FOLDER / f"{os.getpid()}.process")
+
+
+async def asgi(scope, receive, send) -> None:
+    assert scope["type"] == "lifespan"
+    await receive()
+    async with peercron.Node(**arguments()) as node:
+        await note.enqueue("started")
+        report(node)
+        await send({"type": "lifespan.startup.complete"})
+        await receive()
+    await send({"type": "lifespan.shutdown.complete"})
+
+
+async def main() -> None:
+    logging.basicConfig(format="%(name)s %(levelname)s %(message)s")
     stopped = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopped.set)
-    async with peercron.Node(peers, jobs=[tick, greet], data_dir=folder) as node:
-        while not stopped.is_set():
-            (Path(folder) / f"{os.getpid()}.place").write_text(str(node.address), encoding="ascii")
-            await asyncio.sleep(0.1)
+    async with peercron.Node(**arguments()) as node:
+        report(node)
+        await stopped.wait()
 
 
 if __name__ == "__main__":
-    asyncio.run(main(*sys.argv[1:]))
+    if sys.argv[1:]:  # a management command
+        peercron.Node(**arguments())
+        asyncio.run(note.enqueue(sys.argv[1]))
+    else:
+        asyncio.run(main())

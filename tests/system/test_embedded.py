@@ -1,75 +1,79 @@
-"""Several processes of one application, each with a node. A new process takes over the address of a dead one."""
+"""The processes of an application share the node of their host, under real servers too."""
 
 from __future__ import annotations
 
-import contextlib
+import os
 import signal
+import socket
 import subprocess
 import sys
-from collections.abc import Iterator
+import urllib.request
+from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from benchmarks.support.cluster import free_peers
 from peercron.client import Connection
-from peercron.errors import PeercronError
-from tests.system.processes import wait_for
+from peercron.client.node_directory import read_record
+from tests.system.applications import PATIENCE_S, App, until
 
-pytestmark = pytest.mark.xdist_group("nodes")
+pytestmark = [pytest.mark.xdist_group("nodes"), pytest.mark.timeout(300)]
 STOP_S = 40.0
-#: Timeout of each wait. Five applications and their nodes start here, and the machine may be busy.
-PATIENCE_S = 90.0
+BIN = Path(sys.executable).parent
+WSGI = "tests.system.embedded_wsgi"
+UWSGI = f"{BIN}/uwsgi --http-socket {{address}} --module {WSGI} --virtualenv {sys.prefix} --processes 2 --die-on-term"
+SERVERS = {
+    "uvicorn": f"{BIN}/uvicorn tests.system.embedded_app:asgi --port {{port}} --workers 2 --lifespan on",
+    "gunicorn": f"{BIN}/gunicorn {WSGI} --bind {{address}} --workers 2",
+    "gunicorn-preload": f"{BIN}/gunicorn {WSGI} --bind {{address}} --workers 2 --preload",
+    "uwsgi": f"{UWSGI} --master",
+    "uwsgi-lazy": f"{UWSGI} --master --lazy-apps",
+}
 
 
-@contextlib.contextmanager
-def application(peers: list[str], folder: Path) -> Iterator[subprocess.Popen[bytes]]:
-    command = [sys.executable, "-m", "tests.system.embedded_app", ",".join(peers), str(folder)]
-    process = subprocess.Popen(command)
-    try:
-        yield process
-    finally:
+@pytest.fixture
+def app(tmp_path):
+    with App(tmp_path / "shop", APP_PORTS=",".join(free_peers())) as app:
+        yield app
+
+
+def stop(*processes) -> None:
+    for process in processes:
         process.terminate()
-        process.wait(STOP_S)
-
-
-def place_of(process: subprocess.Popen[bytes], folder: Path) -> str:
-    path = folder / f"{process.pid}.place"
-    return path.read_text(encoding="ascii") if path.exists() else ""
+    assert [process.wait(STOP_S) for process in processes] == [0] * len(processes)
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
-def test_each_slot_runs_once_while_processes_of_the_application_come_and_go(tmp_path: Path) -> None:
-    *peers, further = free_peers(4)
-    urls = [f"http://127.0.0.1:{int(peer.rpartition(':')[2]) + 1_000}" for peer in peers]
-    with contextlib.ExitStack() as running:
-        four = [running.enter_context(application(peers, tmp_path)) for _ in range(4)]
-        wait_for(
-            lambda: {place_of(one, tmp_path) for one in four} == {*peers, further},
-            "a place for each process",
-            PATIENCE_S,
-        )
-        cluster = Connection(urls, 2.0)
-        wait_for(lambda: len(slots(cluster, "tick")) > 3, "the first slots", PATIENCE_S)
-        wait_for(
-            lambda: roles(cluster) == ["learner", "voter", "voter", "voter"], "the further process to join", PATIENCE_S
-        )
-        dead = next(one for one in four if place_of(one, tmp_path) in peers)
-        dead.send_signal(signal.SIGKILL)
-        wait_for(
-            lambda: "unreachable" not in states(cluster), "another process to run the node of the dead one", PATIENCE_S
-        )
-        successor = running.enter_context(application(peers, tmp_path))
-        wait_for(lambda: place_of(successor, tmp_path) == place_of(dead, tmp_path), "a successor", PATIENCE_S)
-        count = len(slots(cluster, "tick"))
-        wait_for(lambda: len(slots(cluster, "tick")) > count + 3, "further slots", PATIENCE_S)
-        # Another node repeats the run of the dead process. Its slot is recorded only when the repeated run has ended.
-        wait_for(lambda: is_complete(slots(cluster, "tick")), "each slot to be there once", PATIENCE_S)
-        assert len(roles(cluster)) == 4, "the dead process must leave no extra member"
-        cluster.request("POST", "/v1/queues/default/greet/items", {"payload": {"name": "you", "times": 2}})
-        wait_for(lambda: slots(cluster, "greet"), "the run of the queue's item", PATIENCE_S)
+def test_32_processes_share_one_node_which_ends_with_the_last(app) -> None:
+    processes = [app.start() for _ in range(32)]
+    until(lambda: len(app.reports) == 32, "all processes to attach")
+    app.wait_for_slots()
+    (node,) = app.nodes()
+    assert not any(report["aiohttp"] for report in app.reports.values())
+    assert len(app.get("/v1/status")["members"]) == 1
+    stop(*processes[:-1])
+    os.kill(node, signal.SIGHUP)
+    app.wait_for_slots()
+    assert app.nodes() == [node]
+    processes[-1].kill()
+    until(lambda: not app.nodes(), "the end of the node")
+    assert "ERROR" not in app.log
+
+
+@pytest.mark.slow
+def test_a_killed_node_starts_again_and_no_slot_is_missing(app) -> None:
+    processes = [app.attached(), app.attached()]
+    app.wait_for_slots()
+    (node,) = app.nodes()
+    os.kill(node, signal.SIGKILL)
+    assert app.call("meanwhile") == 0
+    app.wait_for_slots()
+    until(lambda: is_complete(app.slots()), "each slot to be there once")
+    until(lambda: "meanwhile in shop" in app.calls, "the call")
+    stop(*processes)
+    assert not app.has_node, "the last process waits for the node"
+    assert "ended with status -9; it starts again" in app.log
 
 
 def is_complete(found: list[int]) -> bool:
@@ -77,29 +81,111 @@ def is_complete(found: list[int]) -> bool:
     return found != [] and sorted(found) == list(range(min(found), max(found) + 1, 1_000))
 
 
-def members(cluster: Connection) -> list[dict[str, Any]]:
-    """Return the members of the cluster. Empty: there is no leader."""
-    try:
-        found: list[dict[str, Any]] = cluster.request("GET", "/v1/status").json["members"]
-    except PeercronError:
-        return []
-    return found
+@pytest.mark.slow
+def test_two_applications_never_run_each_others_calls_whichever_ports_they_get(tmp_path) -> None:
+    ports = ",".join(free_peers())
+    with App(tmp_path / "staging", APP_PORTS=ports) as staging, App(tmp_path / "live", APP_PORTS=ports) as live:
+        both = [staging.start(), live.start()]
+        until(lambda: staging.reports and live.reports, "both to attach")
+        assert (staging.call("test"), live.call("order")) == (0, 0)
+        until(lambda: staging.calls and live.calls, "both calls")
+        record = read_record(staging.folder)[0]
+        Connection(record.urls).request("PUT", "/v1/state/default/kept", 7)
+        stop(both[0])
+
+        with App(tmp_path / "third", APP_PEERS=record.address) as third:  # takes the ports of staging
+            third.attached()
+            third.wait_for_slots(0)
+            assert staging.call("while down") != 0
+            assert "does not run: start the application" in staging.log
+            staging.attached()
+            assert staging.call("moved") == 0
+            assert read_record(staging.folder)[0].address != record.address
+            assert staging.get("/v1/state/default/kept") == 7
+            until(lambda: len(staging.calls) == 2, "the call")
+            assert third.calls == []
+        assert (staging.calls, live.calls) == (["test in staging", "moved in staging"], ["order in live"])
 
 
-def roles(cluster: Connection) -> list[str]:
-    return sorted(member["role"] for member in members(cluster))
+@pytest.mark.slow
+def test_new_options_replace_the_node_once_and_wrong_ones_are_logged(app) -> None:
+    app.attached()
+    app.wait_for_slots(0)
+    (first,) = app.nodes()
+    app.attached(APP_OPTIONS="--log-level info")
+    until(lambda: "peercron.node INFO 127.0.0.1 node_started" in app.log, "the log of the new node")
+    (second,) = app.nodes()
+    app.wait_for_slots()
+    assert app.nodes() == [second] != [first]
+    app.attached(APP_OPTIONS="--log-levle info")
+    until(lambda: "No such option" in app.log, "the reason")
+    app.wait_for_slots()
+    assert app.log.count("node_replaced") == 2
 
 
-def states(cluster: Connection) -> list[str]:
-    return [member["state"] for member in members(cluster)] or ["unreachable"]
+@pytest.mark.slow
+def test_the_application_goes_on_when_its_cluster_gets_tokens(app) -> None:
+    app.attached()
+    app.wait_for_slots(0)
+    create = ("token", "create", "ops", "--scope", "admin")
+    assert (
+        app.start(sys.executable, "-m", "peercron", "--addr", app.reports.popitem()[1]["urls"][0], *create).wait() == 0
+    )
+    assert app.get("/v1/jobs") is None
+    assert app.call("with tokens") == 0
 
 
-def slots(cluster: Connection, job: str) -> list[int]:
-    """Return the slots in the ledger of a job. Empty: there is no leader, or the job is not there yet."""
-    try:
-        return [row["slot"] for row in cluster.request("GET", f"/v1/jobs/{job}/ledger?limit=1000").json["ledger"]]
-    except PeercronError:
-        return []
+@pytest.mark.slow
+def test_the_children_of_multiprocessing_do_not_attach(app, tmp_path) -> None:
+    (tmp_path / "pool.py").write_text(f"""
+import multiprocessing, peercron
+node = peercron.start_in_thread({free_peers(1)[0]!r}, data_dir={str(app.folder)!r})
+def address(_): return node.address
+if __name__ == "__main__":
+    for method in ("fork", "spawn", "forkserver"):
+        with multiprocessing.get_context(method).Pool(1) as pool:
+            assert pool.map(address, [0]) == [None], method
+    assert node.address
+""")
+    assert app.start(sys.executable, str(tmp_path / "pool.py")).wait(PATIENCE_S) == 0
+    assert not app.has_node
+
+
+def get(address: str) -> bytes:
+    with suppress(OSError), urllib.request.urlopen(f"http://{address}/", timeout=PATIENCE_S) as answer:
+        return answer.read()
+    return b""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("server", SERVERS)
+def test_the_node_survives_a_reload_of_its_server_and_no_server_hangs(server, app) -> None:
+    (address,) = free_peers(1)
+    command = SERVERS[server].format(address=address, port=address.rpartition(":")[2]).split()
+    if not os.path.exists(command[0]):
+        pytest.skip(f"{server} is not installed")
+    # The master of Gunicorn starts no node as root, because its workers may run as another user.
+    calls_at_import = server != "uvicorn" and (server != "gunicorn-preload" or os.geteuid() != 0)
+    master = app.start(*command, APP_CALLS_AT_IMPORT="1" if calls_at_import else "")
+
+    def has_reports(count: int) -> bool:
+        if server != "uvicorn":
+            get(address)
+        return sum(report["address"] is not None for report in app.reports.values()) >= count
+
+    until(lambda: has_reports(2), "both workers")
+    until(lambda: "imported in shop" in app.calls if calls_at_import else app.calls, "the first call")
+    (node,) = app.nodes()
+    master.send_signal(signal.SIGHUP)
+    until(lambda: has_reports(4), "the new workers")
+    app.wait_for_slots()
+    assert app.nodes() == [node]
+    master.terminate()
+    master.wait(20)  # a server would kill a worker that hangs only after 30 s or more
+    socket.create_server(("127.0.0.1", int(address.rpartition(":")[2]))).close()
+    assert app.has_node, "it waits for a successor"
+    until(lambda: not app.has_node, "the end of the node")
+    assert "Traceback" not in app.log
 
 
 def test_a_program_of_apscheduler_runs_on_the_cluster_until_ctrl_c(tmp_path: Path) -> None:

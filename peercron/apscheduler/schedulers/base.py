@@ -36,9 +36,6 @@ TRIGGERS: Final[Mapping[str, type[BaseTrigger]]] = {
 }
 Function = TypeVar("Function", bound=Callable[..., object])
 UNDEFINED: Final[Any] = object()
-#: Default of the node's argument `peers`. With this default, the first process on this host starts a cluster of one
-#: node, and the nodes of further processes join that cluster.
-PEERS: Final = "127.0.0.1:7400"
 #: Prefix of the keys in a dictionary of settings.
 PREFIX: Final = "apscheduler."
 #: A scheduler with at least this many jobs saves memory by forgetting those whose `run_date` has passed.
@@ -76,7 +73,7 @@ class BaseScheduler:
     ) -> None:
         self._zone = ""
         self._defaults: dict[str, Any] = {}
-        self._node_arguments, self._show_output = {"peers": PEERS, **(node or {})}, show_output
+        self._node_arguments, self._show_output = dict(node or {}), show_output
         self._jobs: dict[str, Job] = {}
         #: Held while a job gets its id: the threads of a web server may add jobs at the same time.
         self._adding = threading.RLock()

@@ -1,0 +1,163 @@
+"""Finds the cluster of an application through its data directory, so that two applications on a host never mix.
+
+A port says nothing about its owner: while the node of one application is down, that of another may take the port. So a
+client asks the directory before it sends a request, and uses the recorded URLs only while their node runs.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+from urllib.parse import urlsplit
+
+from peercron.api.credentials import root_credential
+from peercron.client import node_directory
+from peercron.client.default_addresses import default_addresses
+from peercron.client.node_directory import DEFAULT_FOLDER, RECORD, START_LOCK, NodeRecord
+from peercron.clock import SystemClock
+from peercron.errors import ConfigError, Problem
+from peercron.net.address import is_loopback
+from peercron.text.decoding import TextError, decode_text
+
+#: How long a request waits for a node that is starting, before its own timeout begins. POLL_S is the pause meanwhile.
+START_S, POLL_S = 30.0, 0.05
+#: How long a client relies on the last look at the directory. No other node can start and take the port that fast.
+KEPT_S: Final = 0.2
+
+
+class Location(NamedTuple):
+    """Where a client finds its cluster at this moment."""
+
+    #: Empty: no node may be asked, and `problem` says why.
+    addresses: tuple[str, ...]
+    #: A root credential, or "" if this user cannot read the secret.
+    credential: str = ""
+    ca_file: str = ""
+    #: True: a node is starting, so the client should wait and look again.
+    is_starting: bool = False
+    problem: str = ""
+
+
+class Application:
+    """An application with a data directory.
+
+    Args:
+        folder: the data directory.
+        peers: the argument `peers` of its `Node`. Empty: none was given.
+        urls: the HTTP addresses of these peers, or else the default ones.
+        is_switched_off: the program says that it has no node, so a node that runs on its own may serve it.
+    """
+
+    def __init__(
+        self, folder: Path, peers: Sequence[str] = (), urls: Sequence[str] = (), *, is_switched_off: bool = False
+    ) -> None:
+        self.folder, self._peers, self._urls = folder, tuple(peers), tuple(urls)
+        self._is_switched_off = is_switched_off
+        #: True: this process is attached to the node, or about to attach.
+        self.is_attached = False
+        #: True: the last node that this process started has failed, so requests do not wait for the next one.
+        self.has_failed = False
+        #: Starts the node without attaching to it. It is set in the master process of a server.
+        self.start_node: Callable[[], object] | None = None
+
+    def locate(self) -> Location:
+        record, serves = node_directory.read_record(self.folder)
+        is_own = self.is_attached or not self._peers or (record is not None and record.peers == self._peers)
+        if record is not None and serves and is_own:
+            return Location(record.urls, _credential(record), record.ca_file)
+        if self.start_node is not None:
+            self.start_node()
+        is_starting = node_directory.is_locked(self.folder / START_LOCK) and (is_own or record is None)
+        is_starting = (is_starting or self.is_attached) and not self.has_failed
+        if record is not None and is_own and any(not _is_on_loopback(url) for url in record.urls[1:]):
+            return Location(record.urls, _credential(record), record.ca_file)  # other hosts can answer meanwhile
+        may_guess = self._peers or self._is_switched_off or not (record or self.is_attached)
+        urls = tuple(url for url in self._urls if may_guess and not _is_reserved(url))
+        advice = "start the application, or name another cluster in PEERCRON_ADDR"
+        if is_starting or self.is_attached:
+            advice = "it has not started yet; the application's log says why"
+        problem = f"the node of the application in {self.folder} does not run: {advice}"
+        return Location(urls, is_starting=is_starting, problem=problem)
+
+
+class ApplicationUrls(list[str]):
+    """The value of `Node.urls`. A client that gets it follows the application's node to whichever port it takes."""
+
+    def __init__(self, application: Application, urls: Sequence[str]) -> None:
+        super().__init__(urls)
+        self.application = application
+
+    def __reduce__(self) -> tuple[type[list[str]], tuple[list[str]]]:
+        return list, (list(self),)
+
+
+#: The application of the newest `Node` in this program.
+_current: Application | None = None
+
+
+def set_application(application: Application) -> None:
+    global _current  # noqa: PLW0603 - `enqueue` and `Client` get no handle of the node
+    _current = application
+
+
+def find_application() -> Application | None:
+    """Return the application of this program's `Node`.
+
+    Without one, as in a management command, look for the default data directory in the working directory and beside the
+    program's main file.
+    """
+    if _current is not None:
+        return _current
+    main = getattr(sys.modules.get("__main__"), "__file__", None)
+    for parent in (".", *([os.path.dirname(main)] if main else [])):
+        folder = Path(parent, DEFAULT_FOLDER)
+        if os.path.exists(folder / RECORD) or os.path.exists(folder / START_LOCK):
+            is_switched_off = os.environ.get("PEERCRON_EMBEDDED") == "0"
+            return Application(folder.absolute(), urls=default_addresses(), is_switched_off=is_switched_off)
+    return None
+
+
+def locate() -> Location:
+    """Return where a program finds its cluster if it was given no address, not even in the environment."""
+    application = find_application()
+    return application.locate() if application is not None else Location(default_addresses())
+
+
+def addresses_of_environment() -> str:
+    """Return PEERCRON_ADDR, or else PEERCRON_URL, which is set in every run, or else ""."""
+    return os.environ.get("PEERCRON_ADDR") or os.environ.get("PEERCRON_URL") or ""
+
+
+def token_of_environment() -> str:
+    """Return the token from the environment, or "". Raises ConfigError if it cannot read the token file."""
+    token, path = os.environ.get("PEERCRON_TOKEN", ""), os.environ.get("PEERCRON_TOKEN_FILE", "")
+    if token or not path:
+        return token
+    try:
+        with open(path, "rb") as file:
+            return decode_text(file.read()).strip()
+    except (OSError, TextError) as error:
+        reason = error.strerror if isinstance(error, OSError) else error
+        raise ConfigError([Problem("PEERCRON_TOKEN_FILE", f"cannot read {path}: {reason}")]) from None
+
+
+def _credential(record: NodeRecord) -> str:
+    if record.secret_file:
+        try:
+            secret = Path(record.secret_file).read_bytes().strip()
+        except OSError:
+            return ""
+    else:
+        secret = os.fsencode(os.environ.get("PEERCRON_SECRET", "").strip())
+    return root_credential(secret, record.cluster, SystemClock().wall_ms()) if secret else ""
+
+
+def _is_on_loopback(url: str) -> bool:
+    return is_loopback(urlsplit(url).hostname or "")
+
+
+def _is_reserved(url: str) -> bool:
+    return _is_on_loopback(url) and node_directory.is_reserved(urlsplit(url).port or 0, urlsplit(url).hostname or "")

@@ -1,0 +1,174 @@
+"""Serves the processes of the application, and decides when the node ends. `embedded.attachment` has the messages."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import os
+import socket
+from collections import deque
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+from peercron.daemon.signals import Signals
+from peercron.embedded import node_socket
+from peercron.embedded.node_socket import BACKLOG, LINE_BYTES_MAX
+from peercron.embedded.node_spec import Identity, NodeSpec, reason_to_replace
+from peercron.execution.attached.processes import AttachedProcesses
+
+Message = dict[str, Any]
+#: How long the node waits for a successor of its last process, if that was a server's worker.
+LINGER_S: Final = 15.0
+#: After SIGTERM, the node serves its processes for at most this long. Most service managers kill it after 30 s.
+TERMINATE_S: Final = 25.0
+#: The node keeps so many of its newest log lines while no process is attached.
+LOG_LINES_MAX: Final = 1_000
+#: A process with so many unread bytes gets no log lines. With UNSENT_BYTES_MAX, it is disconnected.
+LOG_UNSENT_BYTES_MAX, UNSENT_BYTES_MAX = 1 << 20, 8 * LINE_BYTES_MAX
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(eq=False, slots=True)
+class _Process:
+    writer: asyncio.StreamWriter
+    is_server_worker: bool
+
+    def send(self, message: Message) -> None:
+        if not self.writer.is_closing():
+            self.writer.write(json.dumps(message, separators=(",", ":")).encode() + b"\n")
+            if self.writer.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
+                self.writer.transport.abort()
+
+
+class Connections:
+    """The connections of the application's processes. Sets the events of `received` when the node must end."""
+
+    def __init__(self, spec: NodeSpec, received: Signals, attached: AttachedProcesses) -> None:
+        self._identity: Identity = spec["identity"].copy()
+        # A node that leaves its cluster needs time for that. Its container would kill it with the last process.
+        self._lingers = not spec["leaves"]
+        self._received, self._attached = received, attached
+        self._loop = asyncio.get_running_loop()
+        self._server: asyncio.Server | None = None
+        #: The oldest connection comes first.
+        self._processes: list[_Process] = []
+        #: The last process, which waits for the end of the node.
+        self._last: _Process | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_terminated = False
+        self._node: Message | None = None
+        self._unsent_log: deque[Message] = deque(maxlen=LOG_LINES_MAX)
+
+    async def start(self, listener: socket.socket) -> None:
+        self._server = await asyncio.start_unix_server(
+            self._serve, sock=listener, limit=LINE_BYTES_MAX, backlog=BACKLOG
+        )
+        self._end_after(LINGER_S)
+
+    def stop_listening(self) -> None:
+        """Refuse further processes. They start the next node when this one has ended."""
+        if self._server is not None:
+            self._server.close()
+            self._server = None
+
+    def announce(self, address: str, urls: list[str], *, serves: bool) -> None:
+        """Tell the processes, also later ones, where the node is."""
+        self._node = {"is": "node", "address": address, "urls": urls, "serves": serves}
+        for process in self._processes:
+            process.send(self._node)
+
+    def log(self, message: Message) -> None:
+        """Let one process log a line. Keeps the line if none can."""
+        self._unsent_log.append(message)
+        self._flush_log()
+
+    def terminate(self) -> None:
+        """Handle SIGTERM. A service manager sends it to all processes at once, and they may still need the node."""
+        if self._is_terminated or not self._processes:
+            self.stop_listening()
+            self._received.stop()
+        else:
+            self._end_after(TERMINATE_S)
+        self._is_terminated = True
+
+    def _flush_log(self) -> None:
+        for process in filter(None, (*self._processes, self._last)):
+            while self._unsent_log and not process.writer.is_closing():
+                if process.writer.transport.get_write_buffer_size() > LOG_UNSENT_BYTES_MAX:
+                    break
+                process.send(self._unsent_log.popleft())
+
+    def _end_after(self, delay_s: float | None) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = self._loop.call_later(delay_s, self._end) if delay_s is not None else None
+
+    def _end(self) -> None:
+        self.stop_listening()
+        self._received.stopping.set()
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            pid, uid = node_socket.peer_of(writer.get_extra_info("socket"))
+            if uid in (os.geteuid(), 0) and (line := await reader.readline()):
+                await self._greet(pid, json.loads(line), reader, writer)
+        except (ValueError, KeyError, TypeError) as error:
+            log.warning("process_disconnected", extra={"reason": f"it sent an invalid message: {error!r}"})
+        except (OSError, asyncio.CancelledError):  # asyncio would log a cancelled task as an error
+            pass
+        finally:
+            writer.close()
+
+    async def _greet(
+        self, pid: int, hello: Message, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        process, asked = _Process(writer, bool(hello["is_server_worker"])), hello["identity"]
+        if self._received.stopping.is_set():
+            return
+        if hello["may_replace"] and (reason := reason_to_replace(self._identity, asked)):
+            log.warning("node_replaced", extra={"pid": pid, "reason": reason})
+            for each in (*self._processes, process):
+                each.send({"is": "replace", "by_you": each is process})
+            self.stop_listening()
+            self._received.restart()
+            return
+        if asked["digest"] == self._identity["digest"]:
+            self._identity["began_s"] = max(self._identity["began_s"], asked["began_s"])
+        self._processes.append(process)
+        if not self._is_terminated:
+            self._end_after(None)
+        if self._node is not None:
+            process.send(self._node)
+        self._flush_log()
+        try:
+            await self._pass_messages(pid, process, reader)
+        finally:
+            self._remove(process)
+        if self._last is process:
+            # The process waits for the end of the connection. With this copy, that is the end of this program.
+            os.dup(writer.get_extra_info("socket").fileno())
+            with suppress(OSError):
+                await reader.read(1)
+
+    async def _pass_messages(self, pid: int, process: _Process, reader: asyncio.StreamReader) -> None:
+        jobs = self._attached.attach(pid, process.send)
+        try:
+            while (line := await reader.readline()).endswith(b"\n"):
+                if (message := json.loads(line))["is"] == "bye":
+                    return
+                jobs.receive(message)
+        finally:
+            jobs.disconnected()
+
+    def _remove(self, process: _Process) -> None:
+        self._processes.remove(process)
+        if self._processes:
+            return
+        if process.is_server_worker and self._lingers and not self._is_terminated:
+            self._end_after(LINGER_S)
+        else:
+            self._last = process
+            self._end()

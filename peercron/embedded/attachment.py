@@ -1,0 +1,193 @@
+"""A process's connection to the node of its host. `daemon.host_node.connections` is the other end.
+
+A message is one JSON object on a line, and its key "is" names its kind. Old and new releases meet here during a
+deployment. So keys keep their meaning, and both ends ignore what they do not know.
+
+| from    | kind    | says |
+|---------|---------|------|
+| process | hello   | the `Identity` of the node that it asks for, and whether it is a server's worker |
+| node    | node    | the node's address and URLs; it is sent again when they change |
+| node    | log     | a line of the node's log, for one of the processes |
+| node    | replace | the node ends; `by_you` says whether this process starts the next one |
+| process | bye     | it leaves; the node closes the connection at once, or by ending if it ends with this process |
+
+All other kinds are about jobs; see `in_process_jobs`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import socket
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Final, Protocol
+
+from peercron.client.application import Application
+from peercron.embedded import node_socket, server_processes
+from peercron.embedded.node_process import NodeStarter, closed_in_children
+from peercron.embedded.node_socket import LINE_BYTES_MAX
+from peercron.embedded.node_spec import NodeSpec
+
+Message = dict[str, Any]
+#: Pause between two tries to connect to a node or to start one, and the longer pause after an error.
+POLL_S, RETRY_S = 0.05, 1.0
+#: After its node was replaced, a process leaves the start of the next one to the newer process for this long.
+YIELD_S: Final = 5.0
+#: How long `start` waits for the node's address. The process goes on trying afterwards.
+ADDRESS_S: Final = 10.0
+#: How long the last process waits for the end of its node.
+NODE_END_S: Final = 30.0
+#: A node with so many unread bytes is disconnected.
+UNSENT_BYTES_MAX: Final = 8 * LINE_BYTES_MAX
+
+log = logging.getLogger(__name__)
+node_log = logging.getLogger("peercron.node")
+
+
+class Jobs(Protocol):
+    """The part of this process that declares and runs jobs."""
+
+    def connected(self, send: Callable[[Message], None]) -> None: ...
+    def receive(self, message: Message) -> None: ...
+    def disconnected(self) -> None: ...
+
+
+class Attachment:
+    """Keeps this process attached, and starts a node whenever there is none.
+
+    `on_node` gets the node's address and the URLs of the cluster.
+    """
+
+    def __init__(
+        self, application: Application, spec: NodeSpec, jobs: Jobs, on_node: Callable[[str, list[str]], None]
+    ) -> None:
+        self._application, self._spec, self._jobs, self._on_node = application, spec, jobs, on_node
+        self._starter = NodeStarter(application.folder, spec)
+        self._loop = asyncio.get_running_loop()
+        self._task: asyncio.Task[None] | None = None
+        self._writer: asyncio.StreamWriter | None = None
+        #: Set when the node has answered, or has failed.
+        self._answered = asyncio.Event()
+        self._is_leaving = False
+        #: How long this process starts no node after the current connection has ended, and when that time is over.
+        self._yield_s = self._yields_until_s = 0.0
+        #: False once a node of this process has failed: wrong options must not end a working node again and again.
+        self._may_replace = True
+
+    async def start(self) -> None:
+        """Attach, and wait for the node's address. Raises OSError if the data directory cannot be used."""
+        self._starter.prepare_folder()
+        connection = self._connect()
+        self._application.is_attached = True
+        self._task = asyncio.create_task(self._stay_attached(connection))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(ADDRESS_S):
+                await self._answered.wait()
+
+    async def close(self) -> None:
+        """Leave. If the node ends with this process, wait for its end."""
+        self._is_leaving, self._application.is_attached = True, False
+        if self._task is None:
+            return
+        try:
+            if self._writer is not None:
+                self._send({"is": "bye"})
+                await asyncio.wait([self._task], timeout=NODE_END_S)
+        finally:
+            self._task.cancel()
+            await asyncio.wait([self._task])
+            self._starter.exit_status()
+
+    def _connect(self) -> socket.socket | None:
+        folder = self._application.folder
+        try:
+            connection = node_socket.connect(folder)
+        except FileNotFoundError:  # the directory was deleted
+            connection = None
+        except PermissionError as error:
+            advice = "run all processes of the application as one user, or give this one another data_dir"
+            raise PermissionError(error.errno, f"the node in {folder} belongs to another user: {advice}") from None
+        if connection is None and self._loop.time() >= self._yields_until_s and self._starter.try_start():
+            connection = node_socket.connect(folder)
+        return connection
+
+    async def _stay_attached(self, connection: socket.socket | None) -> None:
+        logged = ""
+        while True:
+            if connection is not None:
+                with connection, closed_in_children(connection.fileno()):
+                    await self._serve(connection)
+            if self._is_leaving:
+                return
+            await asyncio.sleep(POLL_S)
+            self._check_own_node()
+            try:
+                connection = self._connect()
+            except OSError as error:  # for example, too many files are open; the next try may succeed
+                if str(error) != logged:
+                    logged = str(error)
+                    log.warning("this process cannot reach or start its node yet: %s", logged)
+                connection = None
+                await asyncio.sleep(RETRY_S)
+
+    def _check_own_node(self) -> None:
+        if status := self._starter.exit_status():
+            log.warning("the node in %s ended with status %d; it starts again", self._application.folder, status)
+            if status > 0:  # it was not killed
+                self._may_replace, self._application.has_failed = False, True
+                self._answered.set()
+
+    async def _serve(self, connection: socket.socket) -> None:
+        """Handle the messages of one connection until it is closed."""
+        reader, writer = await asyncio.open_unix_connection(sock=connection, limit=LINE_BYTES_MAX)
+        self._writer = writer
+        try:
+            hello = {"identity": self._spec["identity"], "may_replace": self._may_replace}
+            self._send({"is": "hello", "is_server_worker": server_processes.is_worker(), **hello})
+            self._jobs.connected(self._send)
+            with suppress(OSError, ValueError):
+                while (line := await reader.readline()).endswith(b"\n"):
+                    message = json.loads(line)
+                    try:
+                        self._receive(message)
+                    except Exception:
+                        log.exception("this process could not handle a message of its node")
+        finally:
+            self._writer = None
+            self._yields_until_s, self._yield_s = self._loop.time() + self._yield_s, 0.0
+            writer.transport.abort()
+            self._jobs.disconnected()
+            await asyncio.sleep(0)  # lets the loop forget the socket before it is closed
+
+    def _send(self, message: Message) -> None:
+        if self._writer is not None and not self._writer.is_closing():
+            self._writer.write(json.dumps(message, separators=(",", ":")).encode() + b"\n")
+            if self._writer.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
+                self._writer.transport.abort()
+
+    def _receive(self, message: Message) -> None:
+        match message["is"]:
+            case "node":
+                self._on_node(message["address"], message["urls"])
+                if message["serves"]:
+                    self._application.has_failed = False
+                self._answered.set()
+            case "log":
+                _log_for_node(message)
+            case "replace":
+                self._yield_s = 0.0 if message["by_you"] else YIELD_S
+            case _:
+                self._jobs.receive(message)
+
+
+def _log_for_node(message: Message) -> None:
+    """Pass a line to the application's handlers, whatever the level of its loggers is: --log-level has chosen it."""
+    if message["is_json"] or not node_log.hasHandlers():
+        with suppress(OSError, ValueError, AttributeError):  # the program has no standard error
+            sys.stderr.write(f"{message['line']}\n")
+            sys.stderr.flush()
+    elif message["level"] >= node_log.level:
+        node_log.handle(node_log.makeRecord(node_log.name, message["level"], "node", 0, message["text"], (), None))

@@ -1,0 +1,115 @@
+"""The description of the node that a process asks for, and the rule by which it replaces a running node."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, TypedDict
+
+from peercron.clock import SystemClock
+from peercron.config.fields import CONFIG_VARIABLE, FIELDS
+from peercron.embedded.peers import Peers
+from peercron.version import __version__
+
+#: Variables that a node does not inherit, because its command line has these settings.
+OWN_VARIABLES: Final = frozenset(
+    f"PEERCRON_{name}" for name in ("PEERS", "EXPECT", "JOIN", "SELF", "NAME", "HTTP", "ROLE", "DATA_DIR")
+)
+#: A node reads these variables only at its start.
+_SETTINGS: Final = frozenset(
+    {*(field.variable for field in FIELDS), CONFIG_VARIABLE, "PEERCRON_SECRET"}
+    | {case(f"{name}_proxy") for name in ("http", "https", "no") for case in (str.lower, str.upper)}
+)
+#: A node reads the files of these options only at its start.
+_FILES: Final = ("--config", "--secret-file")
+#: The folder that contains the package peercron.
+INSTALLED_IN: Final = str(Path(__file__).parents[2])
+
+
+class Identity(TypedDict):
+    """The part of a request that each release must understand."""
+
+    version: str
+    #: Differs between two requests if a node of the one cannot serve the other.
+    digest: str
+    #: When the process asked, on the monotonic clock of the host.
+    began_s: float
+
+
+class NodeSpec(TypedDict):
+    """The arguments of `Node` that concern the node. The process that starts the node passes them as JSON."""
+
+    identity: Identity
+    peers: list[str]
+    #: See `Peers`.
+    expect: int
+    is_one_host: bool
+    is_given: bool
+    leaves: bool
+    options: list[str]
+
+
+def node_spec(peers: Peers, options: Sequence[str], *, leaves: bool) -> NodeSpec:
+    variables = {name: os.environ[name] for name in sorted(os.environ.keys() & _SETTINGS - OWN_VARIABLES)}
+    # A node loads some of its modules late. So it must not outlive the deployment in which it is installed.
+    code = (os.path.realpath(sys.prefix), os.path.realpath(INSTALLED_IN), sys.version)
+    asked = (peers.addresses, peers.is_given, peers.expect, leaves, list(options), variables, code)
+    digest = hashlib.sha256(json.dumps(asked).encode())
+    for path in _files(options, os.environ):
+        with suppress(OSError):  # the node reports it
+            digest.update(Path(path).read_bytes() if os.path.isfile(path) else b"")
+    return NodeSpec(
+        identity=Identity(version=__version__, digest=digest.hexdigest(), began_s=SystemClock().monotonic()),
+        peers=list(peers.addresses),
+        expect=peers.expect,
+        is_one_host=peers.is_one_host,
+        is_given=peers.is_given,
+        leaves=leaves,
+        options=list(options),
+    )
+
+
+def _files(options: Sequence[str], environ: Mapping[str, str]) -> Iterator[str]:
+    words = [part for option in options for part in (option.split("=", 1) if option.startswith("--") else [option])]
+    yield from (value for flag, value in zip(words, words[1:], strict=False) if flag in _FILES)  # noqa: RUF007
+    yield from filter(None, (environ.get(variable_of(flag)) for flag in _FILES))
+
+
+def variable_of(flag: str) -> str:
+    """Return the environment variable for an option of `peercron node`.
+
+    >>> variable_of("--log-level")
+    'PEERCRON_LOG_LEVEL'
+    """
+    return f"PEERCRON_{flag[2:].replace('-', '_').upper()}"
+
+
+def reason_to_replace(running: Identity, asked: Identity) -> str:
+    """Return why a process replaces the running node, or "" if it attaches to it.
+
+    `running["began_s"]` is that of the newest process that has asked for this node. Only a newer process replaces it.
+    Otherwise the old and the new processes of a deployment would replace each other's nodes for ever.
+    """
+    theirs, ours = _release(asked["version"]), _release(running["version"])
+    if theirs > ours:
+        return f"a process has release {asked['version']}"
+    if theirs == ours and asked["digest"] != running["digest"] and asked["began_s"] > running["began_s"]:
+        return "a new process has other peers, options or PEERCRON_ variables, or another installation of peercron"
+    return ""
+
+
+def _release(version: str) -> tuple[tuple[int, ...], bool, str]:
+    """Return a key by which releases sort.
+
+    >>> sorted(["0.10.0", "0.4.0", "0.4.0rc1", "0.4.0.dev0"], key=_release)
+    ['0.4.0.dev0', '0.4.0rc1', '0.4.0', '0.10.0']
+    """
+    numbers = re.match(r"\d+(\.\d+)*", version)
+    rest = version[numbers.end() :] if numbers else version
+    return tuple(map(int, numbers[0].split("."))) if numbers else (), not rest, rest
