@@ -5,6 +5,8 @@ from __future__ import annotations
 NAME_LENGTH_MAX = 128
 JOBS_MAX = 200_000
 MEMBERS_MAX = 32
+#: At most this many application processes of one node count for `concurrency.per_node` and for shards.
+ATTACHED_PROCESSES_MAX = 32
 WORKERS_MAX = 2_048
 #: A run goes to the best of this many workers that have room for it.
 WORKERS_COMPARED = 32

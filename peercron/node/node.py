@@ -17,6 +17,8 @@ from peercron.consensus.proposer import Proposer
 from peercron.consensus.raft import verify_kernel
 from peercron.consensus.step_output import Output
 from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.members import SetProcesses
+from peercron.core.feature_level import SINCE
 from peercron.core.model.history_rows import Incident
 from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.tokens import KnownTokens
@@ -54,6 +56,7 @@ from peercron.node.suspect_members import SuspectMembers
 from peercron.node.unapplied_tokens import AccessTokens
 from peercron.node.workers import heartbeats
 from peercron.node.workers.server import WorkerServer
+from peercron.reconciler.process_count import keep_count_reported
 from peercron.reconciler.reconciler import Reconciler
 
 log = logging.getLogger(__name__)
@@ -266,7 +269,12 @@ class Node:
         self.driver.start(self._network)
         self.history.start()
         loop = asyncio.get_running_loop()
-        for duty in (self.sessions.run, self.membership.own.keep_seat_current, self._run_periodic_checks):
+        for duty in (
+            self.sessions.run,
+            self.membership.own.keep_seat_current,
+            self._run_periodic_checks,
+            self._count_processes,
+        ):
             task = loop.create_task(duty())
             task.add_done_callback(log_failure)
             self._tasks.append(task)
@@ -515,6 +523,14 @@ class Node:
         """
         if self.machine.state.statistics is None and self.driver.replica.kernel.applied >= self._last_old_index:
             self.machine.count()
+
+    async def _count_processes(self) -> None:
+        def open_session() -> int:
+            can_report = self.sessions.is_open and self.machine.state.level >= SINCE[SetProcesses]
+            return self.sessions.identity.session if can_report else 0
+
+        if application := application_of(self.supervisor):
+            await keep_count_reported(application.processes, self.member_id, open_session, self.proposals.submit)
 
     async def _run_periodic_checks(self) -> None:
         while True:

@@ -19,7 +19,7 @@ import msgpack
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refused
 from peercron.core.commands.health_results import ReportHealth
-from peercron.core.commands.members import ExpireSession, StopSession
+from peercron.core.commands.members import ExpireSession, SetProcesses, StopSession
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, ExtendAttempt
 from peercron.core.model.health_checks import Check
 from peercron.core.model.members import MemberInfo
@@ -96,7 +96,7 @@ class Heartbeat:
     number: int
 
 
-Reported = AttemptStarted | AttemptFinished | ExtendAttempt | ReportHealth | StopSession | ExpireSession
+Reported = AttemptStarted | AttemptFinished | ExtendAttempt | ReportHealth | StopSession | ExpireSession | SetProcesses
 
 
 @_message("report")

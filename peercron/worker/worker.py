@@ -15,6 +15,7 @@ from peercron.core.model.members import MemberInfo
 from peercron.errors import ConfigError, PeercronError, Problem, ProposalError
 from peercron.execution.interfaces import AttemptResult
 from peercron.execution.supervisor import application_of
+from peercron.reconciler.process_count import keep_count_reported
 from peercron.reconciler.reconciler import Reconciler
 from peercron.version import __version__
 from peercron.wire import worker_messages as wire
@@ -119,7 +120,10 @@ class Worker:
         self._deliveries.load()
         loops = (self._keep_session, self._answer_reads, self._remove_old_outputs, *self._deliveries.loops)
         self._tasks += [asyncio.create_task(loop()) for loop in loops]
-        if self.settings.imports:
+        if application := application_of(self.supervisor):
+            count = keep_count_reported(application.processes, self.id, self._open_session, self.session.reports.submit)
+            self._tasks.append(asyncio.create_task(count))
+        elif self.settings.imports:
             self._tasks.append(asyncio.create_task(self.import_modules()))
 
     async def import_modules(self, *, again: bool = False) -> None:
@@ -201,6 +205,9 @@ class Worker:
 
     def _attempt_launching(self, message: wire.Spec) -> None:
         self._deliveries.launching(message)
+
+    def _open_session(self) -> int:
+        return 0 if self._assignments.newest is None else self._file.identity.session
 
     async def _answer_reads(self) -> None:
         while True:

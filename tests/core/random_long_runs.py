@@ -7,7 +7,14 @@ from random import Random
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
-from peercron.core.commands.members import ConfirmDown, ExpireSession, OpenSession, StopSession, SuspectSession
+from peercron.core.commands.members import (
+    ConfirmDown,
+    ExpireSession,
+    OpenSession,
+    SetProcesses,
+    StopSession,
+    SuspectSession,
+)
 from peercron.core.commands.runs import AttemptStarted, ExpireAttempt, ExtendAttempt
 from tests.core.random_commands import some_command
 
@@ -31,6 +38,7 @@ def some_command_with_long_runs(dice: Random, state: ClusterState) -> Command:
             *[ExpireSession(member.info.id, member.session)] * 2,
             *[OpenSession(info, member.session + dice.choice((0, 1, 1)), adopt)] * 2,
             ExpireAttempt(run_id, token, session),
+            SetProcesses(member.info.id, session, dice.choice((-1, 0, 1, 2, 3))),
             SuspectSession(member.info.id, session, dice.random() < 0.5),
             dice.choice((ConfirmDown(member.info.id), StopSession(member.info.id, session))),
         )

@@ -18,9 +18,10 @@ from peercron.core.apply.workers import rows as worker_rows
 from peercron.core.apply.workers.sessions import end_session
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands.members import ExpireSession, OpenSession, StopSession, SuspectSession
+from peercron.core.commands.members import ExpireSession, OpenSession, SetProcesses, StopSession, SuspectSession
 from peercron.core.feature_level import joined, with_late_fields
 from peercron.core.limits import (
+    ATTACHED_PROCESSES_MAX,
     MEMBERS_MAX,
     NAME_LENGTH_MAX,
 )
@@ -133,6 +134,25 @@ def suspect_session(state: ClusterState, command: SuspectSession) -> Verdict:
         worker_rows.store(state, replace(member, suspect=command.suspect))
     elif member.suspect != command.suspect:
         state.members[command.member] = replace(member, suspect=command.suspect)
+        state.roster_revision = state.index  # so that the planner looks again at the runs and items that wait
+        renew_room_queue_of(state, command.member)
+    return Done(state.index, command.session)
+
+
+@applies(SetProcesses)
+def set_processes(state: ClusterState, command: SetProcesses) -> Verdict:
+    """Store the number of application processes in an open session."""
+    member = find_node(state, command.member)
+    if member is None:
+        return refuse(state.index, Refusal.NOT_FOUND, "no_member", command.member)
+    if member.session != command.session or not member.open:
+        return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, member.info.name)
+    if not 0 <= command.processes <= ATTACHED_PROCESSES_MAX:
+        return refuse(state.index, Refusal.INVALID, "attached_processes_range", ATTACHED_PROCESSES_MAX)
+    if isinstance(member, Worker):
+        worker_rows.store(state, replace(member, processes=command.processes))
+    elif member.processes != command.processes:
+        state.members[command.member] = replace(member, processes=command.processes)
         state.roster_revision = state.index  # so that the planner looks again at the runs and items that wait
         renew_room_queue_of(state, command.member)
     return Done(state.index, command.session)

@@ -49,6 +49,15 @@ class SuspectSession(Command):
     suspect: bool = True
 
 
+@command("set_processes", since=4)
+class SetProcesses(Command):
+    """Store how many processes of an application are attached to a node. The number lasts until the session ends."""
+
+    member: str  # the `MemberInfo.id` of the member or worker
+    session: int
+    processes: int
+
+
 @command("confirm_down", since=4)
 class ConfirmDown(Command):
     """Lose the member's disconnected attempts at once, because a person knows that their host is off."""

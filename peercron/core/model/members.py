@@ -116,3 +116,5 @@ class Member:
     stopping: bool = since(4, default=False)
     #: True: the session is open, but the leader has lost its connection to the node, or gets no answers from it.
     suspect: bool = since(4, default=False)
+    #: On the node of an application: how many of its processes are attached. Any other node counts as one.
+    processes: int = since(4, default=1)

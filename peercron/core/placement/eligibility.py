@@ -11,6 +11,7 @@ from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import Member, Role
 from peercron.core.model.policies import Concurrency, Losers, Mode
 from peercron.core.model.runs import Run
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.workers import Worker
 from peercron.core.queries.capacity import node_full
 from peercron.core.queries.health_checks import health_problem, is_probed_by_members
@@ -78,7 +79,8 @@ def may_probe(state: ClusterState, member: Member, definition: Definition) -> bo
 def exclusion(state: ClusterState, definition: Definition, member: Member) -> str:
     """Return why the member may not run the job, or "" if it may.
 
-    A member is excluded if it is offline, stopping, drained, or not a candidate (see `is_candidate`).
+    A member is excluded if it is offline, stopping, drained, or not a candidate (see `is_candidate`). The node of
+    an application is excluded from Python jobs while none of its processes is attached.
     """
     if not member.open:
         return coded("session_closed")
@@ -86,6 +88,8 @@ def exclusion(state: ClusterState, definition: Definition, member: Member) -> st
         return coded("session_stopping")
     if member.info.id in state.drained:
         return coded("drained")
+    if not member.processes and isinstance(definition.task, ClassTask):
+        return coded("no_process_attached")
     return _why_no_candidate(state, definition, member)
 
 

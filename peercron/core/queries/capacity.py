@@ -12,6 +12,7 @@ from operator import indexOf
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_RUNS_MAX, NODE_UNSTARTED_MAX
 from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.members import Member
 from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import HttpTask, TcpTask
@@ -34,11 +35,16 @@ def job_full(state: ClusterState, job: Job, run: Run) -> str:
     return coded("job_full", most)
 
 
+def limit_on_node(definition: Definition, member: Member | None) -> int:
+    """Return the job's `concurrency.per_node` for a node. Each attached process of an application counts as a node."""
+    return definition.concurrency.per_node * (1 if member is None else max(1, member.processes))
+
+
 def node_full(state: ClusterState, definition: Definition, member_id: str) -> str:
     """Return a reason if the member has reached the job's limit `concurrency.per_node`, or else ""."""
-    most = definition.concurrency.per_node
-    if not most:
+    if not definition.concurrency.per_node:
         return ""
+    most = limit_on_node(definition, find_node(state, member_id))
     uid = state.job_uids.get(definition.key, "")
     return coded("node_full", most) if live_attempts_of(state, uid, member_id) >= most else ""
 

@@ -54,6 +54,8 @@ TEXTS: Final[dict[str, str]] = {
     "session_closed": "the node is offline",
     "session_stopping": "the node is stopping",
     "drained": "the node is drained",
+    "no_process_attached": "no process of the application is attached to the node",
+    "attached_processes_range": "the number of attached processes must be between 0 and {0}",
     "not_a_voter": "the node is a witness, or a new member that has not caught up yet",
     "not_a_member": "the node is no longer a member",
     "not_in_nodes": "the job's `nodes` do not include the node",

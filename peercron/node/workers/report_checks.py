@@ -13,10 +13,11 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import Command
 from peercron.core.commands.health_results import ReportHealth
-from peercron.core.commands.members import ExpireSession, StopSession
+from peercron.core.commands.members import ExpireSession, SetProcesses, StopSession
 from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptStarted, ExtendAttempt
 from peercron.core.commands.workers import WorkerReport
 from peercron.core.limits import (
+    ATTACHED_PROCESSES_MAX,
     CLOCK_BOUND_MS,
     HEALTH_DETAIL_LENGTH_MAX,
     HEALTH_REPORTS_MAX,
@@ -54,6 +55,12 @@ def check_report(state: ClusterState, worker_id: str, session: int, report: Repo
         if (report.member, report.session) != (worker_id, session):
             return _invalid(state, "a worker can end only its own session")
         return Done(state.index) if isinstance(report, StopSession) and worker.stopping else report
+    if isinstance(report, SetProcesses):
+        if (report.member, report.session) != (worker_id, session):
+            return _invalid(state, "a worker can count only its own processes")
+        if not 0 <= report.processes <= ATTACHED_PROCESSES_MAX:
+            return refuse(state.index, Refusal.INVALID, "attached_processes_range", ATTACHED_PROCESSES_MAX)
+        return report  # even if the state has this number: an earlier report may still be on its way
     if isinstance(report, ReportHealth):
         return _check_health(state, worker, report)
     return _check_attempt(state, worker, report, max(now_ms, state.now_ms))

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Sequence
 from itertools import islice
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import WORKERS_COMPARED
+from peercron.core.limits import ATTACHED_PROCESSES_MAX, SHARDS_MAX, WORKERS_COMPARED
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.policies import Losers, Mode, RetryOn
@@ -34,7 +34,8 @@ def shard_members(state: ClusterState, definition: Definition, run: Run, candida
     """Return the members that get a shard.
 
     If the job has `order`, these are the candidates named there, in that order. If it has `count`, they are the least
-    loaded candidates. Otherwise, all candidates get one.
+    loaded candidates. Otherwise, all candidates get one. Except with `order`, the node of an application counts once
+    for each attached process.
 
     With `max_failures` or `workers`, they are in the order of their names, unless the job has `order`. With
     `max_failures`, offline members get a shard too, unless the job has `count`.
@@ -64,8 +65,15 @@ def _chosen(state: ClusterState, definition: Definition, run: Run, candidates: S
         by_name = {member.info.name: member for member in candidates}
         return [by_name[name] for name in definition.order if name in by_name]
     if not definition.count:
-        return list(candidates)
-    return _by_load(state, definition, run, candidates)[: definition.count]
+        return _per_process(candidates)
+    return _per_process(_by_load(state, definition, run, candidates))[: definition.count]
+
+
+def _per_process(members: Sequence[Member]) -> list[Member]:
+    """Return the members, and then those of an application again for each further process, up to SHARDS_MAX in all."""
+    shared = [member for member in members if member.processes > 1 and member.open and not member.stopping]
+    again = [member for n in range(1, ATTACHED_PROCESSES_MAX) for member in shared if member.processes > n]
+    return [*members, *again[: max(0, SHARDS_MAX - len(members))]]
 
 
 def absent_nodes(state: ClusterState, definition: Definition, present: Sequence[Member]) -> tuple[tuple[str, str], ...]:

@@ -17,7 +17,7 @@ from peercron.core.placement.modes.single import hash_weight, least_loaded, live
 from peercron.core.placement.result import Choice, preferred_members
 from peercron.core.placement.suspect_members import without_suspects
 from peercron.core.placement.workers import ring, takes_any_worker
-from peercron.core.queries.capacity import live_attempts_of
+from peercron.core.queries.capacity import limit_on_node, live_attempts_of
 from peercron.core.queries.queue_item_runs import queue_index, run_to_continue, waits_in_queue
 from peercron.core.queries.workers import worker_index
 from peercron.core.reasons import coded
@@ -35,7 +35,9 @@ def free_capacity(state: ClusterState, job: Job) -> int:
     busy = [run for run_id in live if not waits_in_queue(run := state.runs[run_id])]
     waiting = sum(run.live_attempt is None for run in busy)
     consumers = _consumers(state, job, waiting + TAKEN_PER_JOB_MAX)
-    free = sum(limits.per_node - live_attempts_of(state, job.uid, node.info.id) for node in consumers)
+    free = sum(
+        limit_on_node(job.definition, node) - live_attempts_of(state, job.uid, node.info.id) for node in consumers
+    )
     most = min(limits.per_job or LIVE_RUNS_PER_JOB_MAX, LIVE_RUNS_PER_JOB_MAX)
     return max(0, min(free - waiting, most - len(busy)))
 
@@ -66,13 +68,13 @@ def first_with_room(state: ClusterState, job: Job, run: Run, candidates: Sequenc
         return least_loaded(state, job, run, candidates)  # this run was created before the job had mode queue
     others = preferred_members(run, candidates)
     chosen = min(others, key=lambda member: _rank(state, job, run, member))
-    busy, most = live_attempts_of(state, job.uid, chosen.info.id), job.definition.concurrency.per_node
+    busy, most = live_attempts_of(state, job.uid, chosen.info.id), limit_on_node(job.definition, chosen)
     return Choice(chosen, coded("next_item", delivery.items[0], delivery.queue, busy, most))
 
 
 def _rank(state: ClusterState, job: Job, run: Run, member: Member) -> tuple[int, int, bytes]:
     return (
-        live_attempts_of(state, job.uid, member.info.id),
+        live_attempts_of(state, job.uid, member.info.id) // max(1, member.processes),
         live_attempts_on(state, member),
         hash_weight(run.id, member.info.name),
     )
