@@ -100,9 +100,9 @@ def main(modules: list[str]) -> NoReturn:
         code = _exit_code(stop)
     except BaseException as error:  # noqa: BLE001 - whatever the job raised is the reason for its failure
         sys.stderr.write(format_traceback(error))
-        if assignment["work"].get("is_call"):
-            shepherd.send(raised=class_path(error), traceback=format_traceback(error))
         shepherd.send(failed=describe_error(error))
+        if assignment["work"].get("is_call"):  # last, because the shepherd reads nothing after a line that is too long
+            shepherd.send(raised=class_path(error), traceback=format_traceback(error))
     _exit(code)
 
 
