@@ -42,7 +42,14 @@ def recover(*, force_new_cluster: bool, data_dir: Path, confirm: str | None) -> 
     """
     # Other commands must never load the consensus code, so the import contracts in pyproject.toml forbid an `import`
     # statement here. That is why this command uses `import_module`.
-    survivor = import_module("peercron.daemon.recovery").SurvivingMember(data_dir)
+    recovery = import_module("peercron.daemon.recovery")
+    if force_new_cluster and (cluster := recovery.running_replica(data_dir)) is not None:
+        if not _is_confirmed(cluster, confirm):
+            return USAGE if confirm is None and not sys.stdin.isatty() else FAILED
+        recovery.request_recovery(data_dir)
+        click.echo("The running replica is asked to recover the cluster; its log says when it has done so.", err=True)
+        return OK
+    survivor = recovery.SurvivingMember(data_dir)
     try:
         found = survivor.findings
         recovered = f" (recovered {counted(found.recoveries, 'time')})" if found.recoveries else ""

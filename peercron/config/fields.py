@@ -81,6 +81,16 @@ FIELDS = (
         Kind.NUMBER, 0,
     ),
     Field(
+        "bootstrap", "0|1",
+        "With 0, a node without data never starts a new cluster. It only joins a running one.",
+        Kind.NUMBER, 1,
+    ),
+    Field(
+        "recover_after", "DURATION",
+        "With --expect: recover the cluster when most of its voters have been absent from DNS this long. This can lose "
+        "writes, and run jobs twice. Example: 2m. Default: never.",
+    ),
+    Field(
         "rejoin", "",
         "Join as a new member if the cluster has removed this node, or if the data of this node is lost.",
         Kind.SWITCH, default=False,

@@ -90,6 +90,10 @@ class Settings:
     role: str = ""
     #: Number of founders, if they find each other through the DNS names in `peers`. 0: `peers` lists every founder.
     expect: int = 0
+    #: False: a node without data only joins.
+    bootstrap: bool = True
+    #: With `expect`: how long the majority must be absent from DNS until a survivor recovers the cluster. None: never.
+    recover_after_ms: int | None = None
     #: Join as a new member if the cluster has removed this node, or if the data of this node is lost.
     rejoin: bool = False
     #: Leave the cluster when a signal stops the node.
@@ -337,7 +341,8 @@ class _SettingsReader(ValueReader):
         seed, imports = self.existing("seed"), self.imports()
         if self.get("first_token") and secret is None and max(len(peers), self.get("expect")) > 1:
             self.wrong("first_token", "requires --secret-file, from which all nodes derive the same token")
-        remove_dead_after_ms, runs_max, expect = self.remove_dead_after_ms(), self.runs_max(), self.expect()
+        remove_dead_after_ms, runs_max, expect = self.absence_ms("remove_dead_after"), self.runs_max(), self.expect()
+        bootstrap, recover_after_ms = self.bootstrap(), self.absence_ms("recover_after")
         lost_after_max_ms = self.duration_ms("lost_after_max", 0)
         stop_wait_ms = self.duration_ms("stop_wait", 0)
         keep_history_ms = self.duration_ms("keep_history", KEEP_HISTORY_MS_MIN)
@@ -385,6 +390,8 @@ class _SettingsReader(ValueReader):
             first_token=self.get("first_token"),
             guardian_socket=self.get("guardian_socket"),
             expect=expect,
+            bootstrap=bootstrap,
+            recover_after_ms=recover_after_ms,
             rejoin=self.get("rejoin") or self.get("expect") > 0,
             leave_on_terminate=self.get("leave_on_terminate"),
             **{
@@ -536,18 +543,21 @@ class _SettingsReader(ValueReader):
                 self.wrong(f"tls_{has}", f"requires --tls-{lacks}")
         return cert, key, ca
 
-    def remove_dead_after_ms(self) -> int | None:
-        text = self.get("remove_dead_after")
+    def bootstrap(self) -> bool:
+        if self.get("bootstrap") not in (0, 1):
+            self.wrong("bootstrap", f"must be 0 or 1, not {self.get('bootstrap')}")
+        return bool(self.get("bootstrap"))
+
+    def absence_ms(self, key: str) -> int | None:
+        """Read how long a member must be gone."""
+        text = self.get(key)
         try:
             after_ms = parse_duration_ms(text) if text else None
         except ValueError as error:
-            self.wrong("remove_dead_after", str(error))
+            self.wrong(key, str(error))
             return None
         if after_ms is not None and after_ms < REMOVE_DEAD_AFTER_MS_MIN:
-            self.wrong(
-                "remove_dead_after",
-                f"{text} is shorter than a restart; must be at least {REMOVE_DEAD_AFTER_MS_MIN // 1000}s",
-            )
+            self.wrong(key, f"{text} is shorter than a restart; must be at least {REMOVE_DEAD_AFTER_MS_MIN // 1000}s")
         return after_ms
 
     def beat(self) -> str:
@@ -574,6 +584,8 @@ class _SettingsReader(ValueReader):
         number: int = self.get("expect")
         if not 0 <= number <= MEMBERS_MAX:
             self.wrong("expect", f"must be from 1 to {MEMBERS_MAX}, not {number}")
+        if not number and self.get("recover_after"):
+            self.wrong("recover_after", "requires --expect, because only DNS can say that the voters are gone")
         if number and self.get("join"):
             self.wrong("expect", "--expect starts a new cluster, --join joins a running one: give only one of them")
         return number

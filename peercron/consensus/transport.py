@@ -227,7 +227,8 @@ class Transport:
         elif connection.is_guest:
             self._add_guest(connection)
         elif claim.member == self.me:
-            if not connection.discovers:
+            # A name in DNS may lead to this node itself. A copy has another session.
+            if not connection.discovers and not 0 < claim.session == self.credentials.session:
                 raise PeerRejected(f"the peer has the id of this node, {self.me}; was a data directory copied?")
             connection.close()
         elif not self._reject_unwelcome(connection) and not self._reject_copy(connection):

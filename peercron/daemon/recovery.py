@@ -30,6 +30,9 @@ from peercron.node.state_machine import StateMachine
 
 #: Number of hexadecimal digits at the end of a cluster id.
 ID_DIGITS: Final = 12
+#: Files in the data directory of a running replica. It writes the first, with the cluster's name, while it has no
+#: majority. If it finds the second, it recovers the cluster. Stopping it instead would end its container, and its data.
+MAJORITY_LOST, RECOVERY_REQUESTED = "majority-lost", "recovery-requested"
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,6 +153,26 @@ class SurvivingMember:
     def _next_cluster(self, recoveries: int) -> str:
         digest = hashlib.sha256(f"{self._identity.cluster}\n{self._identity.member}\n{recoveries}".encode()).hexdigest()
         return f"{cluster_name(self._identity.cluster)}-{digest[:ID_DIGITS]}"
+
+
+def running_replica(path: Path) -> str | None:
+    """Return the name of its cluster if a running replica without a majority uses this directory, and else None."""
+    try:
+        cluster = (path / MAJORITY_LOST).read_text(encoding="utf-8")
+        DataDir(path).close()
+    except OSError:
+        return None
+    except DataDirError:
+        return cluster
+    return None
+
+
+def request_recovery(path: Path) -> None:
+    """Ask the running replica to recover its cluster. Raises DataDirError."""
+    try:
+        (path / RECOVERY_REQUESTED).touch()
+    except OSError as error:
+        raise DataDirError(f"{path} cannot be written: {error.strerror}; run this as the user of the node") from error
 
 
 def _restore_owner(folder: Path) -> None:

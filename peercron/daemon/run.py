@@ -25,6 +25,7 @@ from peercron.daemon.disconnect_when_killed import free_memory_last
 from peercron.daemon.long_turns import LongTurnLog
 from peercron.daemon.loopback_hostname import listen_for_members
 from peercron.daemon.python_gc import GcTuning, gc_paused
+from peercron.daemon.replicas import Replica, enter_cluster
 from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.daemon.systemd import SystemdReporter, report_loading
 from peercron.errors import (
@@ -53,8 +54,6 @@ from peercron.net.tls.certificates import NodeCertificates
 from peercron.node import Node, NodeApi
 from peercron.node.data_dir import REJOIN_ADVICE
 from peercron.node.injected_dependencies import NodeDependencies
-from peercron.node.membership.discovery import find_cluster
-from peercron.node.membership.join import join
 from peercron.node.membership.own_membership import FINAL
 from peercron.node.membership.rejoin import prepare_rejoin
 from peercron.node.node import log_failure
@@ -93,6 +92,7 @@ class RunningNode(NamedTuple):
     api: NodeApi
     server: Server
     background: BackgroundTasks
+    replica: Replica
 
 
 class Host(NamedTuple):
@@ -180,7 +180,16 @@ async def _start_and_run(
     if running is None:
         return 0
     reporter.api = running.api
-    return await _run(running, received, reporter, host)
+    code = await _run(running, received, reporter, host)
+    if code or not running.replica.recovers:
+        return code
+    try:
+        running.replica.recover()
+    except (OSError, DataDirError) as error:
+        return _exit(error, FAILED)
+    if host is not None or received.stopping.is_set():  # an application starts its node again
+        return 0
+    return await _start_and_run(settings, certificates, received, reporter, host)
 
 
 async def _start(
@@ -190,16 +199,11 @@ async def _start(
     dependencies = NodeDependencies(settings, certificates=certificates, attached=host.attached if host else None)
     if settings.rejoin:
         settings = dependencies.settings = prepare_rejoin(settings, dependencies)
-    if settings.expect:
-        found = await _unless(stopping, find_cluster(settings, dependencies, certificates))
-        if found is None:
-            return None
-        settings = dependencies.settings = found
-    if settings.join:
-        joined = await _unless(stopping, _join(dependencies, certificates))
-        if joined is None:
-            return None
-        settings = dependencies.settings = joined
+    names = settings.peers if settings.expect else ()
+    entered = await _unless(stopping, enter_cluster(dependencies, certificates))
+    if entered is None:
+        return None
+    settings = dependencies.settings = entered
     report_loading()
     with gc_paused():
         node = Node(settings, dependencies)
@@ -213,12 +217,12 @@ async def _start(
     except BaseException:
         await background.close()
         raise
-    return RunningNode(node, api, server, background)
+    return RunningNode(node, api, server, background, Replica(node, names, certificates))
 
 
 async def _run(running: RunningNode, received: Signals, reporter: SystemdReporter, host: Host | None = None) -> int:
     """Wait for a signal, or until the node must exit. Then stop the node and return the exit code."""
-    node, api, server, background = running
+    node, api, server, background, replica = running
     gc_tuning = GcTuning()
     gc_tuning.start()
     long_turns = LongTurnLog(route_names())
@@ -241,22 +245,15 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
     tasks = [asyncio.get_running_loop().create_task(duty) for duty in duties]
     for task in tasks:
         task.add_done_callback(log_failure)
-    await _unless(received.stopping, _ended(node))
+    await _unless(received.stopping, _ended(node, replica))
     failure = _failure(node, was_stopped=received.stopping.is_set())
     node.hurry = received.hurrying
-    reporter.stop(settings.stop_wait_ms / 1000)
+    if not replica.recovers:
+        reporter.stop(settings.stop_wait_ms / 1000)
     log.info("node_stopping", extra={"node": api.name})
     for task in tasks:
         task.cancel()
-    if node.membership.own.expelled:
-        # The node cannot answer requests any more, so close HTTP at once: clients then ask another node.
-        await asyncio.gather(node.stop(), server.close())
-    elif received.restarting.is_set():
-        await node.stop(restart=True)
-        await server.close()
-    else:
-        await node.stop(leave=settings.leave_on_terminate and received.stopping.is_set())
-        await server.close()
+    await _stop(running, received)
     await background.close()
     long_turns.stop()
     gc_tuning.stop()
@@ -265,6 +262,21 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
     if node.failed.is_set() and (failure is None or not isinstance(failure[0], Expelled)):
         return _exit(PeercronError(f"this node has halted: {node.driver.halt_reason}; {HALT_ADVICE}"), FAILED)
     return _exit(*failure) if failure is not None else 0
+
+
+async def _stop(running: RunningNode, received: Signals) -> None:
+    node, _, server, _, replica = running
+    if node.membership.own.expelled:
+        # The node cannot answer requests any more, so close HTTP at once: clients then ask another node.
+        await asyncio.gather(node.stop(), server.close())
+    elif received.restarting.is_set():
+        await node.stop(restart=True)
+        await server.close()
+    else:
+        leaves = node.settings.leave_on_terminate and received.stopping.is_set()
+        has_successor = partial(replica.wait_for_successor, node.clock.monotonic()) if node.settings.expect else None
+        await node.stop(leave=leaves, has_successor=has_successor)
+        await server.close()
 
 
 def _failure(node: Node, *, was_stopped: bool) -> tuple[PeercronError, int] | None:
@@ -296,9 +308,13 @@ async def _unless(stopping: asyncio.Event, work: Coroutine[Any, Any, Result]) ->
         stop.cancel()
 
 
-async def _ended(node: Node) -> None:
-    """Wait until the node must exit: the cluster expelled it, it has failed, or no cluster was founded in time."""
-    waits = [asyncio.ensure_future(event.wait()) for event in (node.membership.own.ended, node.failed)]
+async def _ended(node: Node, replica: Replica) -> None:
+    """Wait until the node must stop: it is expelled, has failed or must recover, or no cluster was founded in time."""
+    waits: list[asyncio.Future[Any]] = [
+        asyncio.ensure_future(event.wait()) for event in (node.membership.own.ended, node.failed)
+    ]
+    if node.settings.expect or node.settings.has_parent:
+        waits.append(asyncio.ensure_future(replica.watch_majority()))
     if node.settings.expect and not node.membership.own.had_leader:
         waits.append(asyncio.ensure_future(_founding_failed(node)))
     try:
@@ -314,14 +330,6 @@ async def _founding_failed(node: Node) -> Literal[True]:
     if node.membership.own.had_leader:
         await asyncio.Event().wait()
     return True
-
-
-async def _join(dependencies: NodeDependencies, certificates: NodeCertificates | None) -> Settings:
-    data_dir = dependencies.data_dir()
-    try:
-        return await join(dependencies.settings, data_dir, dependencies.fresh_id, certificates)
-    finally:
-        data_dir.close()
 
 
 async def _start_node(node: Node) -> None:

@@ -60,6 +60,9 @@ EXPLANATIONS: Final[Mapping[str, Explanation]] = {
     "ping_not_sent": Explanation(
         "the request to the `ping` URL of job {job} failed: {reason}", "check the URL and the network"
     ),
+    "cluster_founded": Explanation("{reason}", "nothing to do at the first start; {advice}"),
+    "cluster_recovered": Explanation("{reason}", "check for lost calls, and for slots that ran twice"),
+    "majority_lost": Explanation("{reason}", "{advice}"),
     "loopback_only": Explanation(
         "{reason}", "correct the name in DNS or /etc/hosts, or give the node's IP with --self"
     ),

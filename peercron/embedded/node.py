@@ -7,6 +7,8 @@ import os
 import sys
 from collections.abc import Iterable, Sequence
 from contextlib import AsyncExitStack
+from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -52,6 +54,8 @@ class Node:
         expect: number of replicas that start the cluster, if `peers` is a name in DNS. Default: PEERCRON_EXPECT.
         leave: if True, the node leaves the cluster when it ends. Use it if `data_dir` is not kept. Default: True with
             `expect`, else False.
+        recover_after: with `expect`, recover the cluster when most of its voters have been absent from DNS this long,
+            such as "2m". This can lose calls, and run slots twice. Default: PEERCRON_RECOVER_AFTER, or else never.
         data_dir: folder for the data of the node. It must survive a restart, unless `leave` is true.
         options: further options of `peercron node`, such as ["--secret-file", "/run/secrets/peercron"].
         enabled: if False, do not attach; `client` still works. Default: PEERCRON_EMBEDDED, or else False in tests, in
@@ -66,6 +70,7 @@ class Node:
         in_process: bool = False,
         expect: int | None = None,
         leave: bool | None = None,
+        recover_after: str | timedelta | None = None,
         data_dir: str | os.PathLike[str] = DEFAULT_FOLDER,
         options: Sequence[str] = (),
         enabled: bool | None = None,
@@ -78,7 +83,7 @@ class Node:
         self.enabled: bool = is_enabled(enabled)
         self._peers = read = read_peers(peers, expect, os.environ)
         self._leaves = bool(read.expect) if leave is None else leave
-        self._options = list(map(str, options))
+        self._options = [*map(str, options), *_recovery_options(recover_after, read.expect)]
         uses_tls = any(option.partition("=")[0] == "--tls-cert" for option in self._options)
         scheme = "https" if uses_tls or os.environ.get("PEERCRON_TLS_CERT") else "http"
         urls = [f"{scheme}://{beside(peer, HTTP_OFFSET)}" for peer in read.addresses]
@@ -190,7 +195,7 @@ class Node:
         self._application.start_node = starter.try_start
 
     async def ready(self, timeout_s: float = 30.0) -> None:
-        """Wait until the cluster has a leader. Raises TimeoutError after `timeout_s` seconds."""
+        """Wait until there is a leader, and the node has caught up. Raises TimeoutError after `timeout_s` seconds."""
         clock = SystemClock()
         until_s = clock.monotonic() + timeout_s
         while reason := await asyncio.to_thread(self._why_no_leader, min(STATUS_S, timeout_s)):
@@ -203,11 +208,19 @@ class Node:
         location = self._application.locate()
         if location.is_starting:
             return "the node has not started yet; the application's log says why"
+        connection = own_cluster.connect(location, timeout_s)
         try:
-            status = own_cluster.connect(location, timeout_s).request("GET", "/v1/status").json
+            status = connection.request("GET", "/v1/status").json
         except PeercronError as error:
             return str(error)
-        return "" if status["leader"] is not None else "a majority of its voters must run and reach each other"
+        if status["leader"] is None:
+            return "a majority of its voters must run and reach each other"
+        try:
+            if self._address is not None:
+                replace(connection, addresses=connection.addresses[:1]).request("GET", "/readyz")
+        except PeercronError:
+            return "the node of this host has not caught up with it yet"
+        return ""
 
 
 def check_platform(platform: str) -> None:
@@ -217,6 +230,17 @@ def check_platform(platform: str) -> None:
         where = "in WSL 2 or a container" if platform == "win32" else "in a container"
         advice = f"run the program {where}, or start it without a node ({VARIABLE}=0 or enabled=False)"
         raise ConfigError([Problem("peercron.Node", f"nodes need Linux, and this is {name}: {advice}")])
+
+
+def _recovery_options(recover_after: str | timedelta | None, expect: int) -> list[str]:
+    """Return the options of the node for the argument `recover_after`. The node checks the duration."""
+    if recover_after is None:
+        return []
+    if not expect:
+        raise ConfigError([Problem("recover_after", "requires expect, because only DNS can say that voters are gone")])
+    if isinstance(recover_after, timedelta):
+        recover_after = f"{recover_after // timedelta(seconds=1)}s"
+    return ["--recover-after", str(recover_after)]
 
 
 def _modules_of(jobs: Iterable[AnyJob | str]) -> list[str]:

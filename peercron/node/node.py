@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -283,12 +283,15 @@ class Node:
         """Accept connections of members at one more address of this host. Raises OSError if it cannot listen there."""
         await self._network.listen(host, split_address(self.settings.self_address)[1])
 
-    async def stop(self, *, leave: bool = False, restart: bool = False) -> None:
+    async def stop(
+        self, *, leave: bool = False, restart: bool = False, has_successor: Callable[[], Awaitable[bool]] | None = None
+    ) -> None:
         """Take no new runs, hand leadership over, wait for the attempts, end them and the session, and close all.
 
         Args:
             leave: also leave the cluster.
             restart: leave the attempts that have a `lost_after` to the guardian, for the next process of this node.
+            has_successor: waits, for a limited time, until this node may leave. False: it must stay a member.
         """
         expelled = bool(self.membership.own.expelled)
         self._reconciler.stopping = self.slices.stopping = True
@@ -320,7 +323,7 @@ class Node:
             if are_dead:  # otherwise the session must expire, so that their runs move only after the lease
                 await self.sessions.leave()
             if leave:
-                await self._leave_cluster()
+                await self._leave_cluster(has_successor)
         elif self.membership.own.expelled_code in FINAL:
             record_end(self._data_dir, self.membership.own.expelled)
         self.planner.stop()
@@ -348,17 +351,22 @@ class Node:
                 while are_left() and not any(end.is_set() for end in ends):  # noqa: ASYNC110 - no event
                     await asyncio.sleep(POLL_S)
 
-    async def _leave_cluster(self) -> None:
+    async def _leave_cluster(self, has_successor: Callable[[], Awaitable[bool]] | None) -> None:
         """Remove this node from its cluster. If that fails, the cluster keeps it as a member and sees it as down."""
         self.membership.own.leaves = True
-        try:
-            timeout_s = LEARNER_LEAVE_S if self.membership.own.role is Role.LEARNER else LEAVE_S
-            await self.membership.own.remove(self.driver.replica.me, timeout_s)
-        except ProposalError as error:
-            log.warning("cluster_not_left", extra={"reason": str(error)})
-        else:
-            log.info("cluster_left")
-            record_end(self._data_dir, "this node left the cluster when it was stopped")
+        timeout_s = LEARNER_LEAVE_S if self.membership.own.role is Role.LEARNER else LEAVE_S
+        while has_successor is None or await has_successor():
+            try:
+                await self.membership.own.remove(self.driver.replica.me, timeout_s)
+            except ProposalError as error:
+                if has_successor is not None and error.code == "not_ready":  # the other voters have left meanwhile
+                    await asyncio.sleep(POLL_S)
+                    continue
+                log.warning("cluster_not_left", extra={"reason": str(error)})
+            else:
+                log.info("cluster_left")
+                record_end(self._data_dir, "this node left the cluster when it was stopped")
+            return
 
     def access(self) -> KnownTokens:
         """Return the access tokens that this node accepts now."""

@@ -6,6 +6,7 @@ import asyncio
 import logging
 import struct
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -729,3 +730,13 @@ async def test_a_new_session_is_shown_to_the_next_peers() -> None:
     for peer in (before, after):
         peer.prove()
     assert (before.claim, after.claim) == (Claim("a", "c", ""), Claim("a", "c", "", session=7))
+
+
+async def test_a_member_that_reaches_itself_through_a_name_suspects_no_copy(network, caplog):
+    transport = await network.start("a")
+    transport.credentials = replace(transport.credentials, session=7)
+    transport.set_peers({}, ((HOST, network.ports["a"]),))
+    seen, proven = [], transport.proven
+    transport.proven = lambda connection, claim: (seen.append(connection.dials), proven(connection, claim))
+    await until(lambda: False in seen)
+    assert await refusals(caplog) == []

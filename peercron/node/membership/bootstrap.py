@@ -32,6 +32,8 @@ class Waiting:
     founders: tuple[str, ...] = ()
     #: The addresses of other nodes that the answering node has found.
     sees: tuple[str, ...] = ()
+    #: True: the node has seen a cluster, so it founds none, and no other node may.
+    has_seen: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +43,11 @@ class Member:
     founders: tuple[str, ...]
     #: False: the cluster has not had a leader yet. It gets one only if a majority of its founders starts.
     had_leader: bool
+    #: False: the node knows no leader now.
+    has_leader: bool = True
+    #: How often the cluster was recovered, and the term and index of the last entry in the node's log.
+    recoveries: int = 0
+    last: tuple[int, int] = (0, 0)
 
 
 #: The answer of another node. None: the node has not answered.
@@ -75,10 +82,16 @@ class Bootstrap:
     Args:
         me: the address of this node.
         expect: the number of founders.
+        may_found: False if this node must only join.
+        recover_after_s: this node may found a cluster when the one that it has seen is gone this long. None: never.
+        seen_s: when this node last saw a cluster. None: it has seen none.
     """
 
     me: str
     expect: int
+    may_found: bool = True
+    recover_after_s: float | None = None
+    seen_s: float | None = None
     #: The founders of the cluster that this node is ready to found. Empty: this node is not ready.
     _founders: tuple[str, ...] = ()
     #: The addresses of the other nodes that this node has found.
@@ -91,7 +104,7 @@ class Bootstrap:
         """Return the answer for a node that looks for a cluster. Remember which founders the answer names."""
         if self._founders:
             self._named, self._named_s = self._founders, now_s
-        return Waiting(self.expect, self._founders, self._sees)
+        return Waiting(self.expect, self._founders, self._sees, self._remembers_cluster(now_s))
 
     def decide(
         self, addresses: Iterable[str], answers: Mapping[str, Answer], began_s: float, now_s: float
@@ -106,8 +119,14 @@ class Bootstrap:
         """
         self._sees = tuple(sorted(addresses))
         members = {address: answer for address, answer in answers.items() if isinstance(answer, Member)}
-        if led := tuple(address for address, member in members.items() if member.had_leader):
+        established = tuple(address for address, member in members.items() if member.had_leader)
+        if established or (self.seen_s is not None and None in answers.values()):  # a silent node may be a member
+            self.seen_s = now_s
+        if led := tuple(address for address in established if members[address].has_leader):
             return Join(led)
+        if objection := self._objection(established, answers, now_s):
+            self._commit_to((), now_s)
+            return Wait(objection)
         if begun := {member.founders for member in members.values()}:
             return self._follow(begun, now_s)
         founders, reason = self._choose(answers)
@@ -120,6 +139,24 @@ class Bootstrap:
         if now_s - began_s > ROUND_S_MAX:
             return Wait("the other nodes answered too slowly")
         return Found(founders)
+
+    def _remembers_cluster(self, now_s: float) -> bool:
+        after_s = self.recover_after_s
+        return self.seen_s is not None and (after_s is None or now_s - self.seen_s < after_s)
+
+    def _objection(self, established: tuple[str, ...], answers: Mapping[str, Answer], now_s: float) -> str:
+        """Return why this node must not found a cluster, or ""."""
+        if established:
+            return f"the cluster of {', '.join(established)} has no leader; the log there says how to recover it"
+        if not self.may_found:
+            return "no cluster answers, and PEERCRON_BOOTSTRAP=0 forbids a new one"
+        others = (address for address, answer in answers.items() if isinstance(answer, Waiting) and answer.has_seen)
+        if witnesses := sorted({*others, *[self.me] * self._remembers_cluster(now_s)}):
+            return (
+                f"the cluster that {', '.join(witnesses)} saw is gone; to start a new, empty one, replace all replicas "
+                "at once without their data directories, or set recover_after"
+            )
+        return ""
 
     def _follow(self, begun: set[tuple[str, ...]], now_s: float) -> Found | Wait:
         """Take part in a cluster that another node has begun to found, if this node is one of its founders."""

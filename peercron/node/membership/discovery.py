@@ -8,6 +8,7 @@ import os
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import closing
 from dataclasses import replace
 from typing import Any, Final
 
@@ -22,15 +23,17 @@ from peercron.net.tls.handshake_errors import reason_of
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.bootstrap import Answer, Bootstrap, Found, Join, Member, Waiting
 from peercron.node.membership.non_member_requests import ask_member, read
-from peercron.node.membership.rejoin import delete_log
+from peercron.node.membership.rejoin import CLUSTER_SEEN, delete_log
 from peercron.node.open_data_dir import never_took_part
 from peercron.wire.frames import NONCE_BYTES, Channel, Credentials, secret_key
 from peercron.wire.untyped_msgpack import pack, unpack
 
 log = logging.getLogger(__name__)
 
-#: If a node has looked for its cluster for this long, it begins to log why it still waits.
-PATIENCE_S: Final = 3.0
+#: If a node has looked for its cluster for this long, it begins to log why it still waits, and repeats that.
+PATIENCE_S, REPEAT_S = 3.0, 60.0
+#: A node listens this long before it founds a cluster. The last voter of an old one is not in DNS, but calls it.
+LISTEN_S: Final = 1.5
 #: Pause between two rounds of questions.
 PAUSE_S: Final = 0.5
 #: Timeout of one question, including the time to connect. It must be longer than DIAL_TIMEOUT_S: a failed TLS handshake
@@ -55,6 +58,38 @@ async def resolve(name: str) -> list[str]:
     except OSError:
         return []
     return sorted({join_address(str(address), port) for *_, (address, *_) in found})
+
+
+async def listed_addresses(names: Iterable[str], resolve: Resolve = resolve) -> list[str]:
+    """Return the addresses that DNS has for these names now, at most ASKED_MAX."""
+    return sorted({address for name in names for address in await resolve(name)})[:ASKED_MAX]
+
+
+async def look_at(
+    addresses: Iterable[str],
+    settings: Settings,
+    certificates: NodeCertificates | None,
+    refused: Callable[[str], object] = lambda _: None,
+) -> dict[str, Answer]:
+    """Ask the other nodes at these addresses about their cluster. `refused` gets the reason of each refusal."""
+
+    async def ask(address: str) -> Answer:
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                return answer_of(await ask_member(address, _as_guest(settings), {"type": "look"}, certificates))
+        except (PeerRejected, ssl.SSLError) as error:
+            refused(f"{address}: {reason_of(error)}")
+        except (OSError, TimeoutError, ValueError):  # ValueError: another node has named an invalid address
+            pass
+        return None
+
+    asked = sorted(set(addresses) - {settings.self_address})[:ASKED_MAX]
+    return dict(zip(asked, await asyncio.gather(*map(ask, asked)), strict=True))
+
+
+def _as_guest(settings: Settings) -> Credentials:
+    me = settings.self_address
+    return Credentials(f"{me} (waits for its cluster)", "", secret_key(settings.secret or b""), address=me)
 
 
 async def find_cluster(
@@ -125,9 +160,11 @@ class _Inquiry:
         self._settings, self._certificates, self._resolve = settings, certificates, resolve
         self._clock, self._rng = dependencies.clock, dependencies.rng
         self._me = settings.self_address
-        key = secret_key(settings.secret or b"")
-        self._credentials = Credentials(f"{self._me} (waits for its cluster)", "", key, address=self._me)
-        self._bootstrap = Bootstrap(self._me, settings.expect)
+        self._credentials, self._dependencies = _as_guest(settings), dependencies
+        with closing(dependencies.data_dir()) as data_dir:
+            seen_s = None if data_dir.read_note(CLUSTER_SEEN) is None else self._clock.monotonic()
+        after_s = None if settings.recover_after_ms is None else settings.recover_after_ms / 1000
+        self._bootstrap = Bootstrap(self._me, settings.expect, settings.bootstrap, after_s, seen_s)
         self._acceptor = Acceptor(
             lambda: asyncio.StreamReaderProtocol(asyncio.StreamReader(), self._serve),
             tls=lambda: certificates.current.peer_server if certificates else None,
@@ -138,9 +175,7 @@ class _Inquiry:
         self._callers: dict[str, float] = {}
         #: How many questions are being answered.
         self._questions = 0
-        #: Why nodes refused the connection in this round.
-        self._refusals: list[str] = []
-        self._began_s = self._clock.monotonic()
+        self._began_s = self._logged_s = self._clock.monotonic()
         self._logged = ""
 
     async def listen(self) -> None:
@@ -157,18 +192,24 @@ class _Inquiry:
     async def ask_until_decided(self) -> Settings:
         answers: dict[str, Answer] = {}
         while True:
-            resolved = {address for name in self._settings.peers for address in await self._resolve(name)}
+            resolved = set(await listed_addresses(self._settings.peers, self._resolve))
             # Read the clock after the DNS queries. Otherwise a slow DNS server would make all answers count as too old.
             began_s = self._clock.monotonic()
             self._callers = {each: at_s for each, at_s in self._callers.items() if began_s - at_s < CALLER_S}
             seen = (resolved | self._callers.keys()) - {self._me}
             # Other nodes may find addresses in DNS that this node does not find yet.
             told = {each for answer in answers.values() if isinstance(answer, Waiting) for each in answer.sees}
-            asked = sorted((seen | told) - {self._me})[:ASKED_MAX]
-            self._refusals = []
-            answers = dict(zip(asked, await asyncio.gather(*map(self._ask, asked)), strict=True))
-            match self._bootstrap.decide(seen, answers, began_s, self._clock.monotonic()):
+            refusals: list[str] = []
+            answers = await look_at(seen | told, self._settings, self._certificates, refusals.append)
+            is_new = self._bootstrap.seen_s is None
+            decision = self._bootstrap.decide(seen, answers, began_s, self._clock.monotonic())
+            if is_new and self._bootstrap.seen_s is not None:
+                self._remember_cluster()
+            match decision:
+                case Found() if began_s - self._began_s < LISTEN_S:
+                    pass
                 case Found(founders):
+                    self._forget_cluster()
                     log.info("founding", extra={"founders": ", ".join(founders)})
                     return replace(self._settings, peers=founders)
                 case Join(members):
@@ -179,18 +220,18 @@ class _Inquiry:
                         self._settings, peers=(), join=tuple(dict.fromkeys((*members[:MEMBERS_MAX], *names)))
                     )
                 case waits:
-                    self._log("; ".join((waits.reason, *sorted(self._refusals))))
+                    self._log("; ".join((waits.reason, *sorted(refusals))))
             await asyncio.sleep(PAUSE_S * self._rng.uniform(0.7, 1.3))
 
-    async def _ask(self, address: str) -> Answer:
-        try:
-            async with asyncio.timeout(ANSWER_S):
-                return answer_of(await ask_member(address, self._credentials, {"type": "look"}, self._certificates))
-        except (PeerRejected, ssl.SSLError) as error:
-            self._refusals.append(f"{address}: {reason_of(error)}")
-        except (OSError, TimeoutError, ValueError):  # ValueError: another node has named an invalid address
-            pass
-        return None
+    def _remember_cluster(self) -> None:
+        with closing(self._dependencies.data_dir()) as data_dir:
+            data_dir.write_note(CLUSTER_SEEN, "")
+
+    def _forget_cluster(self) -> None:
+        """Make the data directory new. An earlier try to join has left an identity there."""
+        with closing(self._dependencies.data_dir()) as data_dir:
+            data_dir.forget()
+            data_dir.remove_note(CLUSTER_SEEN)
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Answer one question of another node."""
@@ -223,12 +264,15 @@ class _Inquiry:
         if not isinstance(request, dict) or request.get("type") != "look":
             return {"type": "later", "detail": f"{self._me} does not belong to a cluster yet"}
         own = self._bootstrap.answer(self._clock.monotonic())
-        return {"type": "waiting", "expect": own.expect, "founders": own.founders, "sees": own.sees}
+        return {"type": "waiting", "expect": own.expect, "founders": own.founders, "sees": own.sees} | (
+            {"has_seen": True} if own.has_seen else {}
+        )
 
     def _log(self, reason: str) -> None:
-        """Log why the node waits, unless it has just started or the reason is the same as before."""
-        if reason != self._logged and self._clock.monotonic() - self._began_s > PATIENCE_S:
-            self._logged = reason
+        """Log why the node waits, unless it has just started or has logged the same a short time ago."""
+        now_s = self._clock.monotonic()
+        if (reason != self._logged or now_s - self._logged_s > REPEAT_S) and now_s - self._began_s > PATIENCE_S:
+            self._logged, self._logged_s = reason, now_s
             log.warning("waits_for_cluster", extra={"reason": reason})
 
 
@@ -236,8 +280,15 @@ def answer_of(message: Mapping[str, Any]) -> Answer:
     """Parse another node's reply to the question whether it belongs to a cluster."""
     match message:
         case {"type": "waiting", "expect": int(expect), "founders": tuple(founders), "sees": tuple(sees)}:
-            return Waiting(expect, tuple(map(str, founders)), tuple(map(str, sees[:ASKED_MAX])))
-        case {"type": "member", "founders": tuple(founders), "had_leader": bool(had_leader)}:
+            return Waiting(
+                expect, tuple(map(str, founders)), tuple(map(str, sees[:ASKED_MAX])), message.get("has_seen") is True
+            )
+        case {
+            "type": "member", "founders": tuple(founders), "had_leader": bool(had_leader),
+            "has_leader": bool(has_leader), "recoveries": int(recoveries), "last": (int(term), int(index)),
+        }:  # fmt: skip
+            return Member(tuple(map(str, founders)), had_leader, has_leader, recoveries, (term, index))
+        case {"type": "member", "founders": tuple(founders), "had_leader": bool(had_leader)}:  # release 0.3.0
             return Member(tuple(map(str, founders)), had_leader)
         case _:  # a node of an older release does not know the question, but belongs to a cluster
             return Member((), had_leader=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
+from dataclasses import asdict
 from typing import Any, Final, Protocol
 
 from peercron.config.settings import Settings
@@ -15,6 +16,7 @@ from peercron.errors import ProposalError, Refused
 from peercron.net.address import split_address
 from peercron.node.data_dir import Identity, cluster_name, is_of_copy
 from peercron.node.leader_requests import LeaderRequests
+from peercron.node.membership.bootstrap import Member
 from peercron.wire.frames import Claim
 
 log = logging.getLogger(__name__)
@@ -96,6 +98,15 @@ class OwnMembership:
         entry, because the first leader adds that entry.
         """
         return not self._identity.founded or self._driver.replica.journal.last[0] > 1
+
+    @property
+    def answer(self) -> Member:
+        """The answer for a node that asks about this cluster."""
+        replica = self._driver.replica
+        (index, term), has_leader = replica.journal.last, replica.kernel.leader is not None
+        return Member(
+            self._identity.founders, self.had_leader, has_leader, replica.configuration.recoveries, (term, index)
+        )
 
     @property
     def name(self) -> str:
@@ -204,7 +215,7 @@ class OwnMembership:
         """
         members = [seat.address for seat in self._driver.replica.configuration.seats]
         if isinstance(request, dict) and request.get("type") == "look":
-            return {"type": "member", "founders": self._identity.founders, "had_leader": self.had_leader}
+            return {"type": "member", **asdict(self.answer)}
         try:
             body = tuple(str(request[key]) for key in ("id", "name", "address", "role"))
             # Requests of release 0.2.0 have no key `cluster`.
@@ -246,6 +257,10 @@ class OwnMembership:
             self._expel(code, f"{detail}; two nodes cannot use the same data directory, so this node stops; {advice}")
         elif code == "wiped":
             self._expel(code, f"{detail}: run `peercron member remove {self.name}`, then {self._rejoin_advice()}")
+
+    def give_up(self, reason: str) -> None:
+        """End this node's membership, because its cluster no longer exists."""
+        self._expel("removed", reason)
 
     def _expel(self, code: str, reason: str) -> None:
         if not self.expelled:

@@ -15,6 +15,8 @@ log = logging.getLogger(__name__)
 
 #: Name of the file in the data directory that says why the node's membership has ended.
 ENDED: Final = "membership-ended"
+#: This file exists if the node has seen a cluster. With --expect, it then founds no other one.
+CLUSTER_SEEN: Final = "cluster-seen"
 
 
 def prepare_rejoin(settings: Settings, dependencies: NodeDependencies) -> Settings:
@@ -31,6 +33,7 @@ def prepare_rejoin(settings: Settings, dependencies: NodeDependencies) -> Settin
         reason = data_dir.read_note(ENDED)
         if reason is not None:
             log.info("rejoining", extra={"reason": reason})
+            data_dir.write_note(CLUSTER_SEEN, "")
             delete_log(dependencies)
             data_dir.forget()
             data_dir.newcomer(settings.self_address, dependencies.fresh_id)

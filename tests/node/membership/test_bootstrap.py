@@ -208,3 +208,31 @@ def test_random_deployments_have_one_cluster(expect: int, size: int) -> None:
         deployment.run(faults_s=30, until_s=200)
         complete += all(one.has_joined or one.founders in deployment.led for one in deployment.replicas.values())
     assert complete == 25
+
+
+def decision(node, now_s, **answers):
+    return node.decide(answers, answers, now_s, now_s)
+
+
+def test_a_replica_that_has_seen_a_cluster_founds_none_and_lets_no_other_found_one():
+    seen, fresh = Bootstrap("a", 1), Bootstrap("0", 1)
+    assert decision(seen, 0, b=Member(("b",), had_leader=True)) == Join(("b",))
+    assert "saw is gone" in decision(seen, 1_000).reason
+    assert "that a saw is gone" in decision(fresh, 1_000, a=seen.answer(1_000)).reason
+
+
+def test_with_recover_after_it_founds_one_when_nobody_has_been_silent_for_that_long():
+    node = Bootstrap("a", 1, recover_after_s=120, seen_s=0)
+    assert isinstance(decision(node, 100, b=None), Wait)
+    assert isinstance(decision(node, 219), Wait)
+    assert decision(node, 220) == Found(("a",))
+
+
+def test_a_replica_waits_outside_a_cluster_without_a_leader():
+    node = Bootstrap("a", 1, recover_after_s=120)
+    for now_s in (0, 500):
+        assert "has no leader" in decision(node, now_s, b=Member(("b",), had_leader=True, has_leader=False)).reason
+
+
+def test_bootstrap_0_forbids_founding_even_with_recover_after():
+    assert "PEERCRON_BOOTSTRAP=0" in decision(Bootstrap("a", 1, False, 10, 0), 500).reason

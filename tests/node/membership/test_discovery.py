@@ -37,6 +37,7 @@ def settings_of(folder: Path, address: str, expect: int = 3) -> Settings:
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(discovery, "PAUSE_S", 0.01)
+    monkeypatch.setattr(discovery, "LISTEN_S", 0)
 
 
 async def find(settings: Settings, *seen: str) -> Settings:

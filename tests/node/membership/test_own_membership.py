@@ -329,6 +329,7 @@ async def test_a_node_that_looks_for_its_cluster_learns_whether_there_was_a_lead
     at = Stage()
     assert await at.own.answer_guest({"type": "look"}) == {
         "type": "member", "founders": ("a", "b"), "had_leader": False,
+        "has_leader": True, "recoveries": 0, "last": (0, 1),
     }  # fmt: skip
     at.driver.replica.journal.last = (2, 1)
     assert (await at.own.answer_guest({"type": "look"}))["had_leader"]

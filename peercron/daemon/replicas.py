@@ -1,0 +1,163 @@
+"""How a node enters its cluster, and what it does when the majority is lost. This matters most without volumes."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import shlex
+from contextlib import closing, suppress
+from dataclasses import replace
+from typing import Final
+
+from peercron.config.settings import Settings
+from peercron.core.model.members import VOTING, Role
+from peercron.daemon.recovery import MAJORITY_LOST, RECOVERY_REQUESTED, SurvivingMember
+from peercron.errors import ConfigError, Problem
+from peercron.net.tls.certificates import NodeCertificates
+from peercron.node import Node
+from peercron.node.injected_dependencies import NodeDependencies
+from peercron.node.membership.discovery import find_cluster, listed_addresses, look_at
+from peercron.node.membership.join import join
+from peercron.node.membership.survivors import Step, Survivor
+from peercron.units import counted
+
+log = logging.getLogger(__name__)
+
+#: With --expect, a node that is not admitted within this time looks for its cluster again.
+JOIN_S: Final = 20.0
+#: Pause between two looks at the leader, and at the other replicas while there is none.
+LOOK_S: Final = 1.0
+#: A node without a leader names the remedy after the first time, and again after each further one.
+FIRST_WARNING_S, WARN_EVERY_S = 15.0, 60.0
+#: A replica that was admitted, but has got neither the log nor a leader for this long, looks for its cluster again.
+NO_LOG_S: Final = 30.0
+#: The last voter waits this long for a successor. If it knows of no other replica, it waits only NO_SUCCESSOR_S.
+HAND_OVER_S, NO_SUCCESSOR_S = 25.0, 3.0
+
+
+async def enter_cluster(dependencies: NodeDependencies, certificates: NodeCertificates | None) -> Settings:
+    """Return the settings with which the node starts, once it is a member or a founder."""
+    given = dependencies.settings
+    while True:
+        settings = await find_cluster(given, dependencies, certificates) if given.expect else given
+        with closing(dependencies.data_dir()) as data_dir:
+            if not settings.join and data_dir.read() is None:
+                settings = _as_founder(settings)
+            if not settings.join:
+                return settings
+            with suppress(TimeoutError):
+                async with asyncio.timeout(JOIN_S if given.expect else None):
+                    return await join(settings, data_dir, dependencies.fresh_id, certificates)
+
+
+def _as_founder(settings: Settings) -> Settings:
+    """Warn that the node founds a cluster. With `--bootstrap 0`, let it join the other peers instead."""
+    if settings.bootstrap:
+        # One of several listed founders may be late, and the cluster may exist already.
+        if settings.expect or (settings.has_parent and len(settings.peers) == 1):
+            reason = f"{settings.data_dir} has no data, so this node starts a new, empty cluster"
+            advice = "if there was one before, its queued calls and stored jobs are not here; keep the data on a volume"
+            log.warning("cluster_founded", extra={"reason": reason, "advice": advice})
+        return settings
+    if not (others := tuple(peer for peer in settings.peers if peer != settings.self_address)):
+        problem = f"is 0, but {settings.data_dir} has no data; bring back the data, or allow a new cluster with 1"
+        raise ConfigError([Problem("--bootstrap", problem)])
+    return replace(settings, peers=(), join=others)
+
+
+class Replica:
+    """The duties of a running node whose host may not come back. `names` are the names in DNS of all replicas."""
+
+    def __init__(self, node: Node, names: tuple[str, ...], certificates: NodeCertificates | None) -> None:
+        self._node, self._names, self._certificates = node, names, certificates
+        self._settings = node.settings
+        #: True: the node must stop, and then be recovered.
+        self.recovers = False
+
+    async def watch_majority(self) -> None:
+        """Name the remedy while the majority is lost. Return when this node must recover the cluster."""
+        try:
+            while not self.recovers:
+                self._clear_notes()
+                await asyncio.sleep(LOOK_S)
+                if self._node.membership.own.had_leader:
+                    self.recovers = await self._without_leader()
+        finally:
+            self._clear_notes()
+
+    def recover(self) -> None:
+        """Make the stopped node the only member of a new cluster. Raises DataDirError and OSError."""
+        with closing(SurvivingMember(self._settings.data_dir)) as survivor:
+            members = ", ".join(survivor.findings.members)
+            survivor.force_new_cluster()
+        reason = f"this node has recovered the cluster of {members} from its own log; later changes are lost"
+        log.error("cluster_recovered", extra={"reason": reason})
+
+    async def _without_leader(self) -> bool:
+        """Return False when there is a leader, and True when this node must recover the cluster."""
+        node, after_ms = self._node, self._settings.recover_after_ms
+        survivor = Survivor(self._settings.self_address, None if after_ms is None else after_ms / 1000)
+        began_s = node.clock.monotonic()
+        warn_s = began_s + FIRST_WARNING_S
+        while node.leadership.leader is None:
+            now_s, own = node.clock.monotonic(), node.membership.own
+            if own.seat is None and self._names and now_s - began_s > NO_LOG_S:
+                own.give_up("its cluster was lost before this node had got the log")
+            elif own.seat is not None:
+                step = await self._look(survivor) if self._names else Step.WAIT
+                is_wanted = step is Step.RECOVER or (self._settings.data_dir / RECOVERY_REQUESTED).exists()
+                if step is Step.REJOIN:
+                    own.give_up("another replica has recovered the cluster")
+                elif is_wanted and node.leadership.leader is None:
+                    return True
+                elif now_s >= warn_s:
+                    warn_s = now_s + WARN_EVERY_S
+                    self._name_remedy()
+            await asyncio.sleep(LOOK_S)
+        return False
+
+    async def _look(self, survivor: Survivor) -> Step:
+        node, listed = self._node, await listed_addresses(self._names)
+        voters = [seat.address for seat in node.status.seats if seat.role in VOTING]
+        answers = await look_at({*listed, *voters}, self._settings, self._certificates)
+        return survivor.decide(node.membership.own.answer, voters, listed, answers, node.clock.monotonic())
+
+    def _name_remedy(self) -> None:
+        settings = self._settings
+        remedy = "start the missing nodes again; if they are gone for good, see `peercron recover --help`"
+        if self._names:
+            with suppress(OSError):
+                (settings.data_dir / MAJORITY_LOST).write_text(settings.cluster, encoding="utf-8")
+            words = ["--force-new-cluster", "--data-dir", str(settings.data_dir), "--confirm", settings.cluster]
+            remedy = (
+                f"if they are gone for good, run this in the replica with the highest `last`: peercron recover "
+                f"{shlex.join(words)}; calls that only they have are lost then"
+            )
+        index, term = self._node.driver.replica.journal.last
+        reason = f"no job runs: {self._node.status.missing_voters()}"
+        log.error("majority_lost", extra={"reason": reason, "advice": remedy, "last": f"term {term}, entry {index}"})
+
+    def _clear_notes(self) -> None:
+        for name in (MAJORITY_LOST, RECOVERY_REQUESTED):
+            with suppress(OSError):
+                (self._settings.data_dir / name).unlink()
+
+    async def wait_for_successor(self, began_s: float) -> bool:
+        """Wait until another replica votes, or else log what is lost. `began_s`: when this node began to stop."""
+        node = self._node
+        while node.clock.monotonic() < began_s + HAND_OVER_S and not node.hurry.is_set():
+            others = [seat for seat in node.status.seats if seat.id != node.member_id]
+            if any(seat.role is Role.VOTER for seat in others):
+                return True
+            # DNS may have dropped this node already. A replica that it asks remembers it, and asks in return.
+            listed = {*await listed_addresses(self._names)} - {self._settings.self_address}
+            answers = await look_at(listed, self._settings, self._certificates)
+            if not others and not answers and node.clock.monotonic() > began_s + NO_SUCCESSOR_S:
+                break
+            await asyncio.sleep(LOOK_S / 5)
+        state = node.machine.state
+        data = f"{counted(state.item_count, 'queued call')}, {counted(len(state.jobs), 'job')}"
+        reason = f"no replica has taken over {data} and {counted(state.key_count, 'key')}"
+        advice = f"they are lost unless {self._settings.data_dir} is kept; jobs that the code defines come back"
+        log.error("cluster_not_handed_over", extra={"reason": reason, "advice": advice})
+        return False
