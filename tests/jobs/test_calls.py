@@ -63,6 +63,26 @@ async def echo(key: str, delay: int = 0, cls: str = ""):
     return [key, delay, cls]
 
 
+@peercron.job
+async def extract(value: object):
+    return value
+
+
+class Load(peercron.Job):
+    after = ("extract",)
+
+    async def run(self, ctx):
+        await ctx.state.put("loaded", dict(ctx.results))
+
+
+@pytest.mark.parametrize(("value", "passed"), [({"rows": 5}, {"extract": {"rows": 5}}), ([5], {})])
+def test_a_call_that_begins_a_flow_passes_on_only_a_dict(value, passed):
+    with LocalCluster(extract, Load) as cluster:
+        assert extract.enqueue_sync(value).result_sync() == value
+        cluster.advance("1s")
+        assert cluster.value("loaded") == passed
+
+
 def test_a_call_is_the_id_of_its_item_and_has_the_result():
     with LocalCluster(add) as cluster:
         call = add.enqueue_sync(2, b=3)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import subprocess
 import sys
 import urllib.request
 from collections.abc import Iterator
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -65,6 +67,10 @@ class Application:
             status: int = answer.status
         return status
 
+    def get(self, path: str) -> dict[str, str]:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.port}{path}") as answer:
+            return dict(json.load(answer))
+
     def jobs(self) -> set[str]:
         with contextlib.suppress(PeercronError):
             return {job["name"] for job in self.cluster.jobs.list()}
@@ -80,16 +86,23 @@ def test_the_django_project_runs_its_jobs_and_tests(tmp_path: Path) -> None:
         settings.write(
             "EMAIL_BACKEND, EMAIL_FILE_PATH = 'django.core.mail.backends.filebased.EmailBackend', BASE_DIR / 'mails'\n"
         )
+        settings.write("globals().pop('MAILERS', None)\n")  # Django 6.1 refuses both kinds of settings together
+        settings.writelines(block.text for block in code_blocks(project.page) if block.text.startswith("TASKS"))
+    if find_spec("django.tasks") is None:
+        tasks = tmp_path / "shop" / "tasks.py"
+        tasks.write_text(tasks.read_text().replace("django.tasks", "django_tasks"))
     (tmp_path / "mysite" / "urls.py").write_text(
-        "from django.urls import path\nfrom shop.views import register\nurlpatterns = [path('register', register)]\n"
+        "from django.urls import path\nfrom shop.views import progress, register\n"
+        "urlpatterns = [path('register', register), path('progress', progress)]\n"
     )
     project.environ["DJANGO_SETTINGS_MODULE"] = "mysite.settings"
     project.run("django", "migrate")
     assert "Ran 1 test" in project.run("django", "test", "--pythonpath", ".")
     with project.server("gunicorn", "--preload", "--bind", f"127.0.0.1:{project.port}"):
-        wait_for(lambda: project.jobs() == {"delete-expired-sessions", "send-welcome"}, "the jobs", START_S)
-        assert project.request("/register?name=ann&email=ann@shop.example") == 201
-        wait_for(lambda: list(tmp_path.glob("mails/*")), "the mail that the job sends", START_S)
+        wait_for(lambda: project.jobs() == {"delete-expired-sessions", "django-default"}, "the jobs", START_S)
+        task = project.get("/register?name=ann&email=ann@shop.example")["task"]
+        sent_to = wait_for(lambda: project.get(f"/progress?task={task}")["sent_to"], "the task's result", START_S)
+        assert sent_to == "ann@shop.example"
     (mail,) = tmp_path.glob("mails/*")
     assert "To: ann@shop.example" in mail.read_text()
 

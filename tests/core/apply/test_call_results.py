@@ -8,7 +8,7 @@ from peercron.core.apply import apply, call_results
 from peercron.core.apply.snapshot_restore import adopt
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refused
-from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.jobs import Fire, PutJob
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.message_queues import PurgeQueue, PutItem, PutQueue, ReplayItems, TakeItem
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted
@@ -122,7 +122,7 @@ def test_a_result_expires_without_a_command_and_the_next_result_removes_it():
     assert cluster.view(short)["status"] == "succeeded"
     cluster.now_ms += 1
     assert cluster.view(short)["status"] == "expired"
-    assert [type(each).__name__ for each in Planner(cluster.state).plan(cluster.now_ms)] in ([], ["Fire", "Fire"])
+    assert all(isinstance(each, Fire) for each in Planner(cluster.state).plan(cluster.now_ms))  # of the new jobs
     newest = cluster.call()
     assert list(cluster.state.call_results) == [long, newest]
 

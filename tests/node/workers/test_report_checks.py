@@ -125,3 +125,17 @@ def test_a_flood_of_reports_is_read_slowly_and_delays_no_other_worker(voters) ->
         assert len(node.proposals) <= REPORTS_IN_FLIGHT_MAX + 1
     assert (other.got[-1].number, type(other.got[-1].verdict)) == (number, Done)
     assert len(flood.all(Answer)) < 1_000
+
+
+def test_the_result_of_a_call_may_be_any_json_but_nothing_else(single, monkeypatch) -> None:
+    monkeypatch.setattr("peercron.node.workers.report_checks.keep_result_ms", lambda state, run: 1)
+    run_id, token = single.assign(single.join("w"))
+    now_ms = single.state.now_ms
+
+    def outcome(result):
+        end = AttemptFinished(run_id, token, SUCCEEDED, now_ms, result=result)
+        return check_report(single.state, "w.01", 1, end, now_ms).report.outcome
+
+    assert {outcome(each) for each in ("null", '"text"', "[1]", '{"a":1}')} == {SUCCEEDED}
+    too_long = '"' + "x" * RESULT_BYTES_MAX + '"'
+    assert {outcome(each) for each in ("NaN", "a=b", "[" * 9_000, too_long)} == {AttemptState.FAILED}
