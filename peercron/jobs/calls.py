@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeVar, cast
 
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
 from peercron.errors import CallFailed, ResultDropped, ResultExpired
+from peercron.jobs.interfaces import PENDING, Queues
 from peercron.units import Duration
 
 if TYPE_CHECKING:
@@ -16,34 +16,6 @@ if TYPE_CHECKING:
 
 R = TypeVar("R", covariant=True)
 Status = Literal["queued", "running", "succeeded", "failed", "expired"]
-#: The statuses of a call that has no outcome yet.
-PENDING: Final = frozenset({"queued", "running"})
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Options:
-    """How a call waits in its queue."""
-
-    delay: Duration | None = None
-    key: str | None = None
-    priority: int = 0
-
-
-class Queues(Protocol):
-    """Stores calls and reads their results: over HTTP, or by function calls in `peercron.testing`.
-
-    `read` and `read_sync` wait up to `wait_s`, which may be infinite, until the call has an outcome.
-    """
-
-    async def put(self, queue: str, arguments: object, options: Options) -> int: ...
-
-    def put_sync(self, queue: str, arguments: object, options: Options) -> int: ...
-
-    async def read(self, queue: str, id_: int, wait_s: float) -> CallView: ...
-
-    def read_sync(self, queue: str, id_: int, wait_s: float) -> CallView: ...
-
-
 #: The open LocalClusters. The last one gets all calls of this process.
 LOCAL_QUEUES: Final[list[Queues]] = []
 

@@ -1,4 +1,4 @@
-"""Sends calls to the cluster of this program and waits for their results, without aiohttp. See `calls.Queues`."""
+"""Sends calls to the cluster of this program and waits for their results, without aiohttp. See `interfaces.Queues`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from peercron.client.errors import more_informative
 from peercron.client.request_encoding import format_duration, name_path
 from peercron.clock import Clock, SystemClock
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Unreachable
-from peercron.jobs.calls import PENDING, Options
+from peercron.jobs.interfaces import PENDING, Options
 
 if TYPE_CHECKING:
     from peercron.api.queues import CallView

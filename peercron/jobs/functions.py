@@ -10,8 +10,9 @@ from difflib import get_close_matches
 from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
 
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
-from peercron.jobs.calls import Call, Options, check_size, own_queues
+from peercron.jobs.calls import Call, check_size, own_queues
 from peercron.jobs.context import PlainRunContext, RunContext
+from peercron.jobs.interfaces import Options
 from peercron.jobs.job_class import Job, name_of
 from peercron.jobs.keys import JobKeys, OnceKeys
 from peercron.text.json_conversion import from_json

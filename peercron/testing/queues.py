@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from peercron.clock import Clock
 from peercron.core.views.calls import call_view, is_pending
 from peercron.errors import Refused
-from peercron.jobs.calls import Options
+from peercron.jobs.interfaces import Options
 from peercron.testing.client import ClusterAccess, LocalQueue
 from peercron.testing.virtual_time_loop import VirtualLoop
 
@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 
 class LocalQueues:
-    """Implements `jobs.calls.Queues`.
+    """Implements `jobs.interfaces.Queues`.
 
     `run_until(done, until_ms)` lets the cluster's time pass. It is called when the test itself waits for a result.
     """

@@ -10,8 +10,8 @@ from peercron.client import own_cluster
 from peercron.clock import ManualClock
 from peercron.errors import NoLeader, OutcomeUnknown, Refused, Unreachable
 from peercron.jobs import cluster_queues
-from peercron.jobs.calls import Options
 from peercron.jobs.cluster_queues import ClusterQueues
+from peercron.jobs.interfaces import Options
 
 
 def scripted(monkeypatch, *answers):

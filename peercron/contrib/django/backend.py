@@ -17,7 +17,8 @@ from django.utils import timezone
 from peercron.contrib.django.framework import BaseTaskBackend, InvalidTask, exceptions, normalize_json, signals
 from peercron.contrib.django.task_results import Payload, find_task, new_result, result_of_call
 from peercron.errors import Refused
-from peercron.jobs.calls import Options, check_size, own_queues
+from peercron.jobs.calls import check_size, own_queues
+from peercron.jobs.interfaces import Options
 from peercron.jobs.keys import JobKeys
 
 if TYPE_CHECKING:
