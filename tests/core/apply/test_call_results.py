@@ -78,6 +78,7 @@ def test_only_the_last_failure_is_final_and_a_replay_can_replace_it():
     id_, raised = cluster.do(PutItem("default", "q", b"{}")), '{"exception":"builtins.KeyError","traceback":"t"}'
     cluster.finish(cluster.take(), raised, AttemptState.FAILED, "KeyError: 1")
     assert (cluster.view(id_)["status"], cluster.view(id_)["error"]) == ("queued", "KeyError: 1")
+    assert not cluster.state.call_results
     cluster.now_ms += 60_000
     cluster.finish(cluster.take(), raised, AttemptState.FAILED, "KeyError: 2")
     view = cluster.view(id_)
