@@ -268,7 +268,7 @@ def _edit(state: ClusterState, present: Job, definition: Definition) -> Job:
         move_waiting_runs(state, job)
     arrange(state, job)
     index_triggers(state, job, present.definition)
-    note_change(state, job)
+    note_change(state, job, has_new_task=definition.task != present.definition.task)
     drop_results_of_changed_checks(state, job, present.definition)
     if definition.mode is not present.definition.mode:
         placement_history.forget(state, job.uid)

@@ -9,13 +9,16 @@ from peercron.core.model.jobs import Job
 from peercron.core.queries.application_jobs import is_application_job
 
 
-def note_change(state: ClusterState, job: Job, scheduler: int = 0) -> None:
-    """Record a change of the job or its cursor. `scheduler`: a session that has the job. Other jobs are ignored."""
+def note_change(state: ClusterState, job: Job, scheduler: int = 0, *, has_new_task: bool = False) -> None:
+    """Record a change of the job or its cursor. Other jobs are ignored.
+
+    `scheduler`: a session that has the job. `has_new_task`: the session that was known has an older version.
+    """
     if not is_application_job(job):
         return
     known = state.application_jobs.pop(job.uid, None)
     state.application_changes += 1
-    holder = scheduler or (known.scheduler if known is not None else 0)
+    holder = scheduler or (known.scheduler if known is not None and not has_new_task else 0)
     state.application_jobs[job.uid] = Declaration(state.application_changes, holder, state.now_ms)
 
 

@@ -1,0 +1,86 @@
+"""The requests of a scheduler, and its copy of the application jobs in its namespace."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from peercron.client import own_cluster
+from peercron.contrib.apscheduler.identity import function_text, printable
+from peercron.contrib.apscheduler.slots import to_ms
+from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX
+
+if TYPE_CHECKING:
+    from peercron.api.application_jobs import ApplicationJob, Changes
+
+#: The owner of the jobs of `peercron.apscheduler`.
+OLD_OWNER: Final = "apscheduler"
+JOBS: Final = "/v1/application-jobs"
+
+Body = dict[str, Any]
+
+
+class Cluster:
+    """All methods but `declaration` block, and raise the errors of the client. Any thread may call them.
+
+    `notify`: the channels that get the alerts of the declared jobs.
+    """
+
+    def __init__(self, namespace: str, notify: Sequence[str] = ()) -> None:
+        self.namespace, self._notify = namespace, list(notify)
+        #: Name -> job, as of the last `refresh`.
+        self.jobs: dict[str, ApplicationJob] = {}
+        #: Each is called with the names of the jobs that a `refresh` has changed or removed.
+        self.listeners: list[Callable[[Collection[str]], None]] = []
+        self._position = ""
+        self._refreshing = threading.Lock()
+
+    def request(self, method: str, path: str, body: object = None, *, again: bool = True, **params: object) -> Any:
+        return own_cluster.request(method, path, body, params=params or None, again=again)
+
+    def send(self, action: str, name: str, body: Mapping[str, object], *, again: bool = True) -> Any:
+        """Declare, withdraw or claim the job with this name."""
+        return self.request("POST", f"{JOBS}:{action}", {"job": f"{self.namespace}/{name}", **body}, again=again)
+
+    def declaration(self, job: Any, *, schedule: str, version: str) -> Body:
+        """Return the body that declares the job."""
+        return {
+            "function": printable(function_text(job.func)),
+            "schedule": schedule,
+            "version": version,
+            "description": printable(job.name),
+            "max_instances": min(job.max_instances, LIVE_RUNS_PER_JOB_MAX),
+            "next_ms": to_ms(job.next_run_time) if job.next_run_time else None,
+            "notify": self._notify,
+            "replaces_owner": OLD_OWNER,
+        }
+
+    def refresh(self, scheduler: int = 0, *, whole: bool = False) -> list[str]:
+        """Read the changes of the jobs, or with `whole` all jobs. Returns the live runs of this session."""
+        with self._refreshing:
+            position = "" if whole else self._position
+            changed: dict[str, ApplicationJob | None] = {}
+            while True:
+                page: Changes = self.request(
+                    "GET", JOBS, namespace=self.namespace, position=position, scheduler=scheduler
+                )
+                if page["reset"]:
+                    changed = dict.fromkeys(self.jobs)
+                changed |= dict.fromkeys(page["deleted"]) | {job["name"]: job for job in page["jobs"]}
+                position = page["position"]
+                if not page["more"]:
+                    break
+            for name, job in changed.items():
+                if job is None:
+                    self.jobs.pop(name, None)
+                else:
+                    self.jobs[name] = job
+            self._position = position
+            for listener in tuple(self.listeners) if changed else ():
+                listener(changed.keys())
+            return page["runs"]
+
+    def after_fork(self) -> None:
+        """Replace the lock, which a thread of the parent may have held."""
+        self._refreshing = threading.Lock()
