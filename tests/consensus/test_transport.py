@@ -733,7 +733,7 @@ async def test_a_new_session_is_shown_to_the_next_peers() -> None:
 
 
 async def test_a_member_that_reaches_itself_through_a_name_suspects_no_copy(network, caplog):
-    transport = await network.start("a")
+    (transport,) = await network.start("a")
     transport.credentials = replace(transport.credentials, session=7)
     transport.set_peers({}, ((HOST, network.ports["a"]),))
     seen, proven = [], transport.proven
