@@ -19,8 +19,6 @@ from peercron.execution.constants import LINE_BYTES_MAX
 from peercron.execution.guardian_protocol import encode
 from peercron.execution.reasons import NOT_AN_APPLICATION
 
-#: The environment variable through which an application passes the path of its socket to its node.
-VARIABLE: Final = "PEERCRON_APPLICATION"
 #: How long this worker waits for TERM if the application has ended without an answer. The node stops when its
 #: application ends, so this worker should get TERM soon. If it does, another node gets the run. Otherwise the
 #: attempt fails.

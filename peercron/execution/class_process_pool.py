@@ -123,7 +123,6 @@ class ClassProcessPool:
             del self._waiting[worker]
             self._pause_s = WORKER_PAUSE_S_MIN
         work = work_of(spec, task, ca=self._ca, now_ms=now_ms)
-        work["application"] = os.environ.get("PEERCRON_APPLICATION", "")
         own = {name for name, *_ in launch["env"]}  # the variables that the job sets itself
         variables = {name: value for name, value in self._interpreter.environment.items() if name not in own}
         launch = launch | {"variables": variables | launch["variables"]}

@@ -11,7 +11,6 @@ import peercron
 
 #: Words that the jobs have added. The tests see them only if a job ran in the process of the tests.
 SEEN: list[str] = []
-END = asyncio.Event()
 RELEASE = threading.Event()
 CONTEXTS: list[peercron.PlainRunContext] = []
 
@@ -21,11 +20,6 @@ async def notes(word: str = "hello") -> dict[str, int]:
     SEEN.append(word)
     sys.stdout.write(f"noted {word}\n")
     return {"pid": os.getpid()}
-
-
-@peercron.job(in_process=True)
-def plain() -> None:
-    sys.stderr.write("in a thread\n")
 
 
 @peercron.job(in_process=True)
@@ -44,11 +38,6 @@ def exits_in_a_thread() -> None:
 
 
 @peercron.job(in_process=True)
-async def exits_with_empty_text() -> None:
-    sys.exit("")
-
-
-@peercron.job(in_process=True)
 async def exits_without_error() -> None:
     sys.exit()
 
@@ -60,16 +49,6 @@ async def waits() -> None:
         await asyncio.Event().wait()
     finally:
         sys.stdout.write("cancelled\n")
-
-
-@peercron.job(in_process=True)
-async def ignores_its_cancellation() -> None:
-    sys.stdout.write("waits\n")
-    while not END.is_set():
-        try:
-            await END.wait()
-        except asyncio.CancelledError:
-            continue
 
 
 @peercron.job

@@ -113,7 +113,7 @@ class Host(JobClassHarness):
 
 @pytest.fixture
 async def host(tmp_path, monkeypatch):
-    for name, fresh in (("SEEN", []), ("CONTEXTS", []), ("END", asyncio.Event()), ("RELEASE", threading.Event())):
+    for name, fresh in (("SEEN", []), ("CONTEXTS", []), ("RELEASE", threading.Event())):
         monkeypatch.setattr(jobs, name, fresh)
     monkeypatch.setattr(application_jobs, "FORGET_S", 0)
     found = Host(tmp_path)
@@ -121,7 +121,6 @@ async def host(tmp_path, monkeypatch):
     found.supervisor.set_lease(math.inf, math.inf)
     yield found
     jobs.RELEASE.set()
-    jobs.END.set()
     for process in found.attached:
         await process.jobs.stop(0)
     await found.close()

@@ -38,7 +38,6 @@ class Pool:
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch, *modules: str) -> None:
         monkeypatch.setattr(asyncio, "to_thread", call_at_once)
         monkeypatch.setenv("PYTHONPATH", "/code")
-        monkeypatch.setenv("PEERCRON_APPLICATION", "/app.sock")
         self.folder = folder
         self.has_guardian = True
         self.sent: list[tuple[float, dict[str, Any]]] = []
@@ -141,7 +140,6 @@ def test_a_worker_gets_everything_about_its_attempt(
         "params": [["day", "1"]],
         "checkpoint": "{}",
         "ca": str(tmp_path / "ca.pem"),
-        "application": "/app.sock",
         "payload": "/w==",
         "payload_type": "a/b",
         "results": {"x": {}},

@@ -1,0 +1,47 @@
+"""The output of a job in the application is collected, and the application's own output is left alone."""
+
+from __future__ import annotations
+
+import contextvars
+import logging
+import sys
+
+import pytest
+
+from peercron.embedded.run_output import RunOutput, _LogHandler
+
+
+def test_a_wrong_call_of_the_logger_does_not_end_the_job(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(logging, "raiseExceptions", False)
+    output: list[str] = []
+    with RunOutput().sent_to(output.append):
+        for arguments in (("seven",), (7,)):
+            _LogHandler().emit(logging.LogRecord("shop", logging.INFO, "", 0, "%d rows", arguments, None))
+    assert [line.partition(" INFO ")[2] for line in output] == ["shop: 7 rows\n"]
+
+
+class Tee:
+    """A stream like those of some applications: `write` returns nothing, and other methods are missing."""
+
+    def __init__(self) -> None:
+        self.texts: list[str] = []
+
+    def write(self, text: str) -> None:
+        self.texts.append(text)
+
+
+def test_the_application_can_print_while_a_job_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+    stream, output = Tee(), list[str]()
+    monkeypatch.setattr(sys, "stdout", stream)
+    monkeypatch.setattr(sys, "stderr", None)  # as in a program without standard streams
+
+    def print_as_application() -> None:
+        print("application")  # noqa: T201
+        print("nowhere", file=sys.stderr, flush=True)  # noqa: T201
+
+    with RunOutput().sent_to(output.append):
+        contextvars.Context().run(print_as_application)
+        sys.stdout.writelines(["of ", "the job"])
+    assert "".join(stream.texts) == "application\n"
+    assert output == ["of ", "the job"]
+    assert sys.stderr is None
