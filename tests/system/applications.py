@@ -10,6 +10,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+from benchmarks.support.cluster import free_peers
 from peercron.client import Connection
 from peercron.client.node_directory import START_LOCK, is_locked, read_record
 from peercron.errors import PeercronError
@@ -19,6 +20,14 @@ ROOT = Path(__file__).parents[2]
 PROGRAM = (sys.executable, "-m", "tests.system.embedded_app")
 #: Timeout of each wait. Many processes start here, and the machine may be busy.
 PATIENCE_S = 90.0
+
+
+def free_addresses(count: int = 3) -> list[str]:
+    """Like `free_peers`, but stay clear of the ports from 24000 to 25199, which other tests count on."""
+    while True:
+        found = free_peers(count)
+        if not any(23_000 <= int(address.rpartition(":")[2]) < 25_200 for address in found):
+            return found
 
 
 def until(condition, what):

@@ -13,10 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.support.cluster import free_peers
 from peercron.client import Connection
 from peercron.client.node_directory import read_record
-from tests.system.applications import PATIENCE_S, App, until
+from tests.system.applications import PATIENCE_S, App, free_addresses, until
 
 pytestmark = [pytest.mark.xdist_group("nodes"), pytest.mark.timeout(300)]
 STOP_S = 40.0
@@ -34,7 +33,7 @@ SERVERS = {
 
 @pytest.fixture
 def app(tmp_path):
-    with App(tmp_path / "shop", APP_PORTS=",".join(free_peers())) as app:
+    with App(tmp_path / "shop", APP_PORTS=",".join(free_addresses())) as app:
         yield app
 
 
@@ -83,7 +82,7 @@ def is_complete(found: list[int]) -> bool:
 
 @pytest.mark.slow
 def test_two_applications_never_run_each_others_calls_whichever_ports_they_get(tmp_path) -> None:
-    ports = ",".join(free_peers())
+    ports = ",".join(free_addresses())
     with App(tmp_path / "staging", APP_PORTS=ports) as staging, App(tmp_path / "live", APP_PORTS=ports) as live:
         both = [staging.start(), live.start()]
         until(lambda: staging.reports and live.reports, "both to attach")
@@ -139,7 +138,7 @@ def test_the_application_goes_on_when_its_cluster_gets_tokens(app) -> None:
 def test_the_children_of_multiprocessing_do_not_attach(app, tmp_path) -> None:
     (tmp_path / "pool.py").write_text(f"""
 import multiprocessing, peercron
-node = peercron.start_in_thread({free_peers(1)[0]!r}, data_dir={str(app.folder)!r})
+node = peercron.start_in_thread({free_addresses(1)[0]!r}, data_dir={str(app.folder)!r})
 def address(_): return node.address
 if __name__ == "__main__":
     for method in ("fork", "spawn", "forkserver"):
@@ -160,7 +159,7 @@ def get(address: str) -> bytes:
 @pytest.mark.slow
 @pytest.mark.parametrize("server", SERVERS)
 def test_the_node_survives_a_reload_of_its_server_and_no_server_hangs(server, app) -> None:
-    (address,) = free_peers(1)
+    (address,) = free_addresses(1)
     command = SERVERS[server].format(address=address, port=address.rpartition(":")[2]).split()
     if not os.path.exists(command[0]):
         pytest.skip(f"{server} is not installed")
@@ -189,7 +188,7 @@ def test_the_node_survives_a_reload_of_its_server_and_no_server_hangs(server, ap
 
 
 def test_a_program_of_apscheduler_runs_on_the_cluster_until_ctrl_c(tmp_path: Path) -> None:
-    command = [sys.executable, "-u", "-m", "tests.system.apscheduler_app", free_peers()[0], str(tmp_path)]
+    command = [sys.executable, "-u", "-m", "tests.system.apscheduler_app", free_addresses()[0], str(tmp_path)]
     # If a shell started the tests in the background, they ignore Ctrl-C, and the program would inherit that.
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:

@@ -76,18 +76,22 @@ class OtherMembers:
     def __init__(self, log_line: Callable[[str], None]) -> None:
         self._log_line = log_line
         self._tasks: dict[Path, asyncio.Task[None]] = {}
+        #: True: members are being removed on purpose, so their advice on how to come back is not logged.
+        self.is_quiet = False
 
     def start(self, directory: Path, options: list[str], *, rejoins: bool) -> None:
-        """Keep a member running, unless it runs already. Without `rejoins`, it ends for good when it is removed."""
+        """Keep a member running, unless it was started before. Without `rejoins`, its removal ends it."""
         if directory not in self._tasks:
             self._tasks[directory] = asyncio.create_task(self._keep_running(directory, options, rejoins=rejoins))
+
+    def has_started(self, directory: Path) -> bool:
+        return directory in self._tasks
 
     async def stop(self, directory: Path) -> None:
         if (task := self._tasks.get(directory)) is not None:
             if not task.cancelling():
                 task.cancel()
             await asyncio.wait([task])
-            self._tasks.pop(directory, None)
 
     async def close(self) -> None:
         await asyncio.gather(*map(self.stop, list(self._tasks)))
@@ -117,7 +121,8 @@ class OtherMembers:
                 with suppress(ValueError):  # the line is too long
                     if not (line := await process.stderr.readline()):
                         return await process.wait()
-                    self._log_line(line.decode(errors="replace").rstrip())
+                    if not (self.is_quiet and b"removed from this cluster" in line):
+                        self._log_line(line.decode(errors="replace").rstrip())
         finally:
             if process.returncode is None:
                 await _stop(process)

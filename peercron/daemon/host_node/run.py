@@ -214,25 +214,40 @@ class HostNode:
 
     def _start_voters(self) -> None:
         for directory, address in self._voters.items():
-            if self._may_run(directory):
-                members = [each for each in (self._record.address, *self._voters.values()) if each != address]
-                options = placement.command_line(self._spec, address, directory, members)
-                self._others.start(directory, options, rejoins=not self._spec["is_one_host"])
+            self._run_voter(directory, address)
+
+    def _run_voter(self, directory: Path, address: str) -> None:
+        """Start another voter of this host, unless it runs already, here or in a process of 0.3.0."""
+        if self._may_run(directory):
+            members = [each for each in (self._record.address, *self._voters.values()) if each != address]
+            options = placement.command_line(self._spec, address, directory, members)
+            self._others.start(directory, options, rejoins=not self._spec["is_one_host"])
 
     async def _serve(self, running: RunningNode) -> None:
-        """Let clients find the node until it begins to stop."""
+        """Let clients find the node, and care for the other members of this host, until the node begins to stop."""
+        from peercron.daemon.host_node.migration import Migration
+
+        voters = asyncio.create_task(self._start_voters_as_they_come_free())
         try:
             self._publish(self._record, serves=True)
-            while self._voters:
-                with suppress(OSError):  # for example, too many files are open; the next try may succeed
-                    self._start_voters()
-                await asyncio.sleep(POLL_S)
+            if self._spec["is_one_host"]:
+                await Migration(running.node, self._claims, self._others, self._run_voter).run()
+                for address in self._voters.values():
+                    self._ports.release(address)
             await asyncio.Event().wait()
         finally:
+            voters.cancel()
             self._connections.stop_listening()
             if self._record_file is not None:
                 os.close(self._record_file)
                 self._record_file = None
+
+    async def _start_voters_as_they_come_free(self) -> None:
+        while waiting := [each for each in self._voters if not self._others.has_started(each)]:
+            with suppress(OSError):  # for example, too many files are open; the next try may succeed
+                for directory in waiting:
+                    self._run_voter(directory, self._voters[directory])
+            await asyncio.sleep(POLL_S)
 
 
 def _import_node(settings: Settings) -> None:
