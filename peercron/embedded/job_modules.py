@@ -12,6 +12,7 @@ from types import ModuleType
 from typing import Any, Final
 
 from peercron.clock import SystemClock
+from peercron.embedded.node_process import interpreter
 from peercron.execution.attached.declarations import Declaration, InProcessJob
 from peercron.jobs import class_loader
 from peercron.jobs.job_class import Job, is_coroutine, runs_in_application
@@ -54,7 +55,7 @@ class JobModules:
         with suppress(OSError):  # the directory was removed
             directory = os.getcwd()
         return Declaration(
-            python=sys.executable,
+            python=interpreter(),
             path=[os.path.normpath(os.path.join(directory, entry)) for entry in sys.path],
             directory=directory,
             environment=self._environment,

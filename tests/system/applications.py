@@ -23,7 +23,7 @@ PATIENCE_S = 90.0
 
 
 def free_addresses(count: int = 3) -> list[str]:
-    """Like `free_peers`, but stay clear of the ports from 24000 to 25199, which other tests count on."""
+    """Like `free_peers`, but leave the ports from 24000 to 25199 to other programs."""
     while True:
         found = free_peers(count)
         if not any(23_000 <= int(address.rpartition(":")[2]) < 25_200 for address in found):
