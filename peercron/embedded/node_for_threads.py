@@ -11,6 +11,7 @@ import os
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
+from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, ParamSpec
 
@@ -82,7 +83,9 @@ class NodeInThread:
 
     def ready(self, timeout_s: float = 30.0) -> None:
         """Wait until the cluster has a leader. Raises TimeoutError after `timeout_s` seconds."""
-        asyncio.run(self._node.ready(timeout_s))
+        # `asyncio.run` would replace the handler of SIGINT in the main thread, by which uWSGI ends its workers.
+        with closing(asyncio.new_event_loop()) as loop:
+            loop.run_until_complete(self._node.ready(timeout_s))
 
     def stop(self) -> None:
         """Leave the node now. Calling this is optional: the process also leaves when it ends."""

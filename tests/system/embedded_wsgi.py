@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 
 import peercron
@@ -10,11 +9,12 @@ from tests.system.embedded_app import arguments, note, report
 
 node = peercron.start_in_thread(**arguments())
 if os.environ.get("APP_CALLS_AT_IMPORT"):
-    asyncio.run(note.enqueue("imported"))
+    note.enqueue_sync("imported")
 
 
 def application(_environ, start_response):
-    asyncio.run(note.enqueue("requested"))
+    node.ready(60)
+    note.enqueue_sync("requested")
     report(node)
     start_response("200 OK", [])
     return [str(os.getpid()).encode()]
