@@ -208,8 +208,8 @@ class Node:
         location = self._application.locate()
         if location.is_starting:
             return "the node has not started yet; the application's log says why"
-        connection = own_cluster.connect(location, timeout_s)
         try:
+            connection = own_cluster.connect(location, timeout_s)
             status = connection.request("GET", "/v1/status").json
         except PeercronError as error:
             return str(error)

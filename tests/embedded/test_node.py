@@ -115,6 +115,12 @@ async def test_waiting_for_a_leader_ends_with_the_reason() -> None:
     await node.client.close()
 
 
+async def test_waiting_for_an_application_that_is_down_ends_with_the_reason(tmp_path: Path) -> None:
+    (tmp_path / "node.json").write_text("{}")
+    with pytest.raises(TimeoutError, match="does not run: start the application"):
+        await peercron.Node(data_dir=tmp_path).ready(0.01)
+
+
 async def test_an_unusable_folder_is_an_error_at_the_start(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(OSError, match=r"the node in .*/file/data: Not a directory; .* as data_dir"):
