@@ -52,6 +52,7 @@ from peercron.core.model.triggers import EventTrigger, ProbeTrigger, QueueTrigge
 from peercron.core.queries.capacity import count_all
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.packed_runs import unpack_entry, unpack_run
+from tests.core.application_invariants import application_violations
 from tests.core.lock_invariants import lock_violations, valid_grants
 from tests.core.queue_invariants import queue_violations
 from tests.core.worker_invariants import worker_violations
@@ -66,7 +67,7 @@ def violations(state: ClusterState) -> list[str]:
         *(_runs, _live_runs, _attempts, _live_attempts, _unplaced, _ledger, _jobs, _members, _shards, _results),
         *(_limits, _leases, _slices, _keys, _changes, _idempotency, _health, _placement_history, _dependencies, _flows),
         *(_pools, _room, _missing_classes, _tokens, _payloads, queue_violations, lock_violations),
-        worker_violations,
+        *(worker_violations, application_violations),
     )
     return [problem for check in checks for problem in check(state)]
 
@@ -207,7 +208,7 @@ def _live_attempts(state: ClusterState) -> Iterator[str]:
     found: dict[str, dict[str, int]] = {}
     for run in _known_runs(state):
         for attempt in run.attempts:
-            if attempt.state not in LIVE_ATTEMPT_STATES:
+            if attempt.state not in LIVE_ATTEMPT_STATES or attempt.scheduler:
                 continue
             found.setdefault(attempt.member, {})[run.id] = attempt.token
             member = find_node(state, attempt.member)
@@ -601,7 +602,7 @@ class History:
             new = [run_id for run_id in added if not state.runs[run_id].delivery]
             new = [run_id for run_id in new if not _waits_as_retry(state.runs[run_id], command)]
             new = [run_id for run_id in new if not _waits_as_step(state, state.runs[run_id])]
-            if not new or uid not in state.jobs:
+            if not new or uid not in state.jobs or uid in state.application_jobs:
                 continue
             posting = state.jobs[uid].definition.mode is Mode.QUEUE
             rows = [state.runs[run_id] for run_id in run_ids if state.runs[run_id].posted or not posting]
