@@ -82,7 +82,7 @@ def _encode_zone(zone: tzinfo) -> object:
     return _marked("zone", name or "local")
 
 
-def _encode_object(value: object) -> object:
+def _encode_object(value: Any) -> object:
     """Encode an object that its class and its state describe fully."""
     make, arguments, state, *items = (*value.__reduce_ex__(2), None)
     if make is not vars(copyreg)["__newobj__"] or arguments != (type(value),) or any(items):

@@ -134,7 +134,7 @@ def test_the_instants_of_an_outage_run_once(world, store, coalesce, expected):
 
 
 def test_a_process_that_stands_still_after_its_grant_runs_only_that_instant(world, store):
-    slow, other = start(world, store, 2, "cron", second="*/2", coalesce=False, max_instances=2)
+    slow, _ = start(world, store, 2, "cron", second="*/2", coalesce=False, max_instances=2)
     world.clock.advance(2)
     slow._process_jobs()
     slow.send()
