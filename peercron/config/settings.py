@@ -387,8 +387,6 @@ class _SettingsReader(ValueReader):
             tags=tuple(sorted(self.get("tags").items())),
             warnings=tuple(self.warnings),
             origins={f.key: self.values[f.key].origin for f in FIELDS},
-            first_token=self.get("first_token"),
-            guardian_socket=self.get("guardian_socket"),
             expect=expect,
             bootstrap=bootstrap,
             recover_after_ms=recover_after_ms,
@@ -398,7 +396,7 @@ class _SettingsReader(ValueReader):
                 key: self.get(key)
                 for key in ("role", "dc", "import_env", "insecure", "durability", "profile", "cluster")
             },
-            **{key: self.get(key) for key in ("log_format", "log_level")},
+            **{key: self.get(key) for key in ("log_format", "log_level", "first_token", "guardian_socket")},
         )
 
     def peers(self) -> tuple[str, ...]:

@@ -164,7 +164,7 @@ async def _start_and_run(
     certificates: NodeCertificates | None,
     received: Signals,
     reporter: SystemdReporter,
-    host: Host | None,
+    host: Host | None = None,
 ) -> int:
     try:
         running = await _start(settings, certificates, received.stopping, host)
