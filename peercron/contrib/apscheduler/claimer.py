@@ -130,6 +130,11 @@ class Claimer:
         with self._changed:
             return any(name in names for names in (self._claims, self._changes, self._unsettled, self._news.changed))
 
+    @property
+    def waiting(self) -> int:
+        """The number of claims and changes that are not answered yet."""
+        return len(self._claims) + len(self._changes)
+
     def has_change(self, name: str) -> bool:
         return name in self._changes
 

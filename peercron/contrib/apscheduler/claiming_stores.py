@@ -21,6 +21,8 @@ from peercron.contrib.apscheduler.slots import from_ms, is_too_late, to_ms, zone
 
 #: While a due job waits for the cluster, the scheduler looks for other due jobs at this interval.
 TICK: Final = timedelta(seconds=0.2)
+#: With more waiting requests than this, it searches only at that interval.
+FEW_REQUESTS: Final = 20
 #: Pause before an instant is claimed again.
 RETRY_S: Final = 1.0
 
@@ -61,6 +63,7 @@ class ClaimingStore(BaseJobStore):
         #: Set by the scheduler during `add_job`.
         self.addition: Addition | None = None
         self._now: datetime | None = None
+        self._search_s = 0.0
         #: Name -> an instant that was claimed without a decision, and the monotonic time of its next claim.
         self._retries: dict[str, tuple[int, float]] = {}
 
@@ -98,6 +101,11 @@ class ClaimingStore(BaseJobStore):
     def get_due_jobs(self, now: datetime) -> list[Any]:
         """Claim the due jobs. Returns those that need no claim."""
         self._now, self._claimer.is_active = now, True
+        # Each answer wakes the scheduler. A search after each would take quadratic time if many jobs are due together.
+        now_s = self._claimer.clock.monotonic()
+        if self._claimer.waiting > FEW_REQUESTS and now_s < self._search_s:
+            return []
+        self._search_s = now_s + TICK.total_seconds()
         return [job for job in list(self.inner.get_due_jobs(now) or ()) if not self._claim(job, now)]
 
     def get_next_run_time(self) -> Any:

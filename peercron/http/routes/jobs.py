@@ -311,6 +311,9 @@ async def next_slots(request: web.Request, query: api.NextSlotsQuery) -> api.Slo
 
 def _slots_after(state: ClusterState, job: Job, after_ms: int) -> Iterator[int]:
     """Yield the slots after an instant. Slots after the year 9999 have no date, and are left out."""
+    if job.uid in state.application_jobs:  # only its application knows the later slots
+        yield from (slot for slot in [state.cursors[job.uid].next_ms or 0] if slot > after_ms)
+        return
     schedule = schedule_of(job, state.calendars)
     while (slot := next_slot(schedule, after_ms, job.uid)) is not None and slot <= INSTANT_MS_MAX:
         yield slot
