@@ -53,6 +53,7 @@ class NewTokenBody(JsonObject):
     expires: lifetime; null: the token is valid until it is revoked
     digest: SHA-256 of the token, if the client has created the token itself
     group: with scope worker, the group that the workers join
+    namespace: with scope worker, the namespace in which the token may use data, and define Python jobs for its group
     """
 
     name: Annotated[str, Meta(pattern=f"^{NAME}$"), parsed_by(_name)]
@@ -60,12 +61,14 @@ class NewTokenBody(JsonObject):
     expires: _Lifetime | None = None
     digest: _Digest | None = None
     group: str | None = None
+    namespace: str | None = None
 
 
 class TokenView(TypedDict):
     """The name, scopes and dates of an access token, without its secret text.
 
     group: with scope worker, the group that the workers join
+    namespace: with scope worker, the namespace in which the token may use data, and define Python jobs for its group
     """
 
     name: str
@@ -74,6 +77,7 @@ class TokenView(TypedDict):
     expires_at: Instant | None
     expired: bool
     group: NotRequired[str]
+    namespace: NotRequired[str]
 
 
 class TokenMade(TokenView):

@@ -1,6 +1,6 @@
 """Workers: list them with counts by group, and drain, remove and confirm them down."""
 
-from typing import Annotated, Final, Literal, NotRequired, TypedDict
+from typing import Annotated, Any, Final, Literal, NotRequired, TypedDict
 
 from msgspec import Meta
 
@@ -8,6 +8,7 @@ from peercron.api.endpoint import Endpoint, NoQuery, Reads
 from peercron.api.field_types import NAME, Count, Instant, JsonObject, Query, must_be
 from peercron.api.members import ConfirmedDown
 from peercron.api.parameters import After, Limit, text
+from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.tokens import Scope
 from peercron.core.names import is_valid_name
 
@@ -131,6 +132,37 @@ class WorkerRemoved(TypedDict):
     running: Count
 
 
+class ImportBody(JsonObject):
+    """The Python jobs of one module.
+
+    module: its name
+    jobs: its jobs, with the keys of jobs.toml
+    """
+
+    module: Annotated[str, Meta(min_length=1, max_length=NAME_LENGTH_MAX)]
+    jobs: Annotated[
+        list[dict[str, Any]],
+        must_be("a list of jobs", lambda jobs: type(jobs) is list and all(type(each) is dict for each in jobs)),
+    ]
+
+
+class SkippedJob(TypedDict):
+    """A job that an import has left as it is, because it has another owner."""
+
+    job: str
+    reason: str
+
+
+class Imported(TypedDict):
+    """The outcome of an import.
+
+    changed: how many jobs were created, changed or deleted
+    """
+
+    changed: Count
+    skipped: list[SkippedJob]
+
+
 class RemoveOfflineBody(JsonObject):
     """The group whose offline workers are removed."""
 
@@ -167,3 +199,4 @@ UNDRAIN: Final = Endpoint[NoQuery, WorkerView](
 CONFIRM_DOWN: Final = Endpoint[NoQuery, ConfirmedDown](
     "confirmWorkerDown", "POST", f"{_PATH}:confirm-down", Scope.ADMIN, path_parameters=_WORKER
 )
+IMPORT: Final = Endpoint[ImportBody, Imported]("importWorkerJobs", "POST", "/v1/workers:import", Scope.JOBS)

@@ -9,6 +9,7 @@ import json
 import signal
 import sys
 from collections.abc import Sequence
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -16,13 +17,14 @@ from typing import Any
 import click
 
 from peercron.cli.run_node import node
+from peercron.cli.run_worker import worker
 from peercron.errors import ConfigError, Problem
 
 
-def read_options(words: Sequence[str]) -> dict[str, Any]:
-    """Return the flags for these options of `peercron node`. Raises ConfigError."""
+def read_options(words: Sequence[str], command: click.Command = node) -> dict[str, Any]:
+    """Return the flags for these options of `peercron node`, or of another command. Raises ConfigError."""
     try:
-        return dict(node.make_context("node", list(words), help_option_names=[]).params)
+        return dict(command.make_context(command.name, list(words), help_option_names=[]).params)
     except click.ClickException as error:
         raise ConfigError([Problem("options", error.format_message())]) from None
 
@@ -33,7 +35,9 @@ def main() -> None:
     folder, lock, listener, spec = sys.argv[1:]
     # The import contract `cli` in pyproject.toml forbids an `import` statement here.
     run = import_module("peercron.daemon.host_node.run").run
-    sys.exit(run(Path(folder), int(lock), int(listener), json.loads(spec), read_options))
+    asked = json.loads(spec)
+    read = partial(read_options, command=worker if asked["is_worker"] else node)
+    sys.exit(run(Path(folder), int(lock), int(listener), asked, read))
 
 
 if __name__ == "__main__":

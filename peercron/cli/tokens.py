@@ -72,6 +72,11 @@ Examples:
     "--scope", "scopes", type=_SCOPE, multiple=True, required=True, help="What the token allows; see below. Repeatable."
 )
 @click.option("--group", metavar="NAME", help="With --scope worker: the group that the workers join.")
+@click.option(
+    "--namespace",
+    metavar="NAME",
+    help="With --scope worker, for an application: it may use the data there, and define Python jobs for its group.",
+)
 @click.option("--expires", metavar="DURATION", help="Let the token expire after this time, like 90d.  [default: never]")
 @click.option(
     "--out", metavar="FILE", help="Write the token to a new file that only you can read.  [default: print the token]"
@@ -79,8 +84,8 @@ Examples:
 @root_options
 @common()
 def create(
-    name: str, scopes: tuple[str, ...], group: str | None, expires: str | None, out: str | None,
-    secret_file: str | None, cluster: str,
+    name: str, scopes: tuple[str, ...], group: str | None, namespace: str | None, expires: str | None,
+    out: str | None, secret_file: str | None, cluster: str,
 ) -> None:  # fmt: skip
     """Create an access token and print it. It cannot be shown again.
 
@@ -99,7 +104,9 @@ def create(
         # Without --secret-file, the request that creates the first token must authenticate with that new token. This
         # proves to the cluster that the caller has the token.
         caller = replace(options, token=secret)
-    body = api.NewTokenBody(name, [Scope(scope) for scope in scopes], expires, digest_of(secret).hex(), group)
+    body = api.NewTokenBody(
+        name, [Scope(scope) for scope in scopes], expires, digest_of(secret).hex(), group, namespace
+    )
     advice = f"choose another name, or revoke the old token: peercron token revoke {name}"
     try:
         with _written_to(out, secret), conflict_advice(advice):
@@ -195,6 +202,9 @@ def _explain(row: TokenView, *, is_first: bool) -> None:
     click.echo(
         f"token {row['name']}: {', '.join(row['scopes'])}{_group(row)}{until}; it cannot be shown again", err=True
     )
+    if "namespace" in row:
+        click.echo('  give it to each replica in PEERCRON_TOKEN_FILE, and use Node(role="worker")', err=True)
+        return
     if "group" in row:
         click.echo("  start each worker with: peercron worker --addr URL,URL,URL --token-file FILE", err=True)
         return
@@ -204,7 +214,8 @@ def _explain(row: TokenView, *, is_first: bool) -> None:
 
 
 def _group(row: TokenView) -> str:
-    return f" (group {row['group']})" if "group" in row else ""
+    namespace = f", namespace {row['namespace']}" if "namespace" in row else ""
+    return f" (group {row['group']}{namespace})" if "group" in row else ""
 
 
 def _expiry(row: TokenView, options: Options) -> str:

@@ -6,6 +6,9 @@ import asyncio
 import logging
 import os
 import sys
+from collections.abc import Callable, Coroutine
+from functools import partial
+from typing import Any
 
 from peercron.config.worker_settings import TOKEN_VARIABLE, WorkerSettings
 from peercron.daemon.signals import Signals
@@ -14,7 +17,10 @@ from peercron.errors import ConfigError, DataDirError, PeercronError, Refused
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
 from peercron.host.open_files_limit import raise_soft_limit
 from peercron.text.control_characters import printable
+from peercron.worker.injected_dependencies import WorkerDependencies
 from peercron.worker.worker import Worker
+
+Duty = Callable[[Worker], Coroutine[Any, Any, None]]
 
 log = logging.getLogger(__name__)
 
@@ -42,35 +48,45 @@ async def run_worker(settings: WorkerSettings) -> int:
     data directory, or another process still runs with a copy of that directory.
     2: it should not. The settings or the data directory cannot be used, or the cluster refuses the worker.
     """
+    received = Signals.unset()
+    signals = received.handle()
+    try:
+        return await run_until_stopped(
+            WorkerDependencies(settings), received, partial(_reload_modules, received.reloading)
+        )
+    finally:
+        signals.ignore()
+
+
+async def run_until_stopped(dependencies: WorkerDependencies, received: Signals, duty: Duty) -> int:
+    """Like `run_worker`, for a caller that handles the signals already. `duty` runs until the worker begins to stop."""
     # The guardian inherits this environment, and a job can refer to any of its variables.
     for name in (TOKEN_VARIABLE, "PEERCRON_TOKEN_FILE"):
         os.environ.pop(name, None)
-    received = Signals.unset()
-    signals, reporter = received.handle(), _WorkerReporter()
+    settings, reporter = dependencies.settings, _WorkerReporter()
     raise_soft_limit()
     set_time_slice(SHORT_NS)
     for warning in settings.warnings:
         log.warning("settings", extra={"reason": warning.text})
     reporter.start()
     try:
-        worker = Worker(settings)
+        worker = Worker(settings, dependencies)
         await worker.start()
         reporter.worker = worker
-        await _run(worker, received, reporter)
+        await _run(worker, received, reporter, duty)
     except (PeercronError, OSError) as error:
         return _exit(error)
     finally:
         reporter.stop()
-        signals.ignore()
     return 0 if worker.error is None else _exit(worker.error)
 
 
-async def _run(worker: Worker, received: Signals, reporter: SystemdReporter) -> None:
+async def _run(worker: Worker, received: Signals, reporter: SystemdReporter, duty: Duty) -> None:
     log.info("worker_started", extra={"id": worker.id})
-    reloads = asyncio.create_task(_reload_modules(worker, received.reloading))
+    serving = asyncio.create_task(duty(worker))
     ends = [asyncio.create_task(event.wait()) for event in (received.stopping, worker.ended)]
     await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
-    for task in (reloads, *ends):
+    for task in (serving, *ends):
         task.cancel()
     worker.hurry = received.hurrying
     reporter.stop(worker.settings.stop_wait_ms / 1000)
@@ -78,7 +94,7 @@ async def _run(worker: Worker, received: Signals, reporter: SystemdReporter) -> 
     await worker.stop(restart=received.restarting.is_set())
 
 
-async def _reload_modules(worker: Worker, reloading: asyncio.Event) -> None:
+async def _reload_modules(reloading: asyncio.Event, worker: Worker) -> None:
     while worker.settings.imports:
         await reloading.wait()
         reloading.clear()

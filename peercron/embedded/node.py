@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from peercron.client import own_cluster
 from peercron.client.application import Application, ApplicationUrls, set_application
@@ -19,7 +19,7 @@ from peercron.clock import SystemClock
 from peercron.embedded.node_enabled import VARIABLE, is_enabled
 from peercron.embedded.node_process import NodeStarter
 from peercron.embedded.node_spec import NodeSpec, node_spec
-from peercron.embedded.peers import HTTP_OFFSET, read_peers
+from peercron.embedded.peers import HTTP_OFFSET, is_worker, read_peers, worker_urls
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.jobs import AnyJob, Job
 from peercron.net.address import beside
@@ -51,9 +51,11 @@ class Node:
         jobs: functions and classes that are jobs, or names of modules. The cluster gets all jobs of these modules.
         in_process: if True, jobs run in the attached processes, with the application's objects, directory and log.
             If False, each run has a process of its own, unless its job sets `in_process=True`.
+        role: with "worker", the node holds no data, and runs the jobs for the cluster at PEERCRON_ADDR. It needs a
+            worker token in PEERCRON_TOKEN_FILE or PEERCRON_TOKEN. Default: PEERCRON_ROLE, or else "voter".
         expect: number of replicas that start the cluster, if `peers` is a name in DNS. Default: PEERCRON_EXPECT.
         leave: if True, the node leaves the cluster when it ends. Use it if `data_dir` is not kept. Default: True with
-            `expect`, else False.
+            `expect` and for a worker, else False.
         recover_after: with `expect`, recover the cluster when most of its voters have been absent from DNS this long,
             such as "2m". This can lose calls, and run slots twice. Default: PEERCRON_RECOVER_AFTER, or else never.
         data_dir: folder for the data of the node. It must survive a restart, unless `leave` is true.
@@ -68,6 +70,7 @@ class Node:
         jobs: Iterable[AnyJob | str] = (),
         *,
         in_process: bool = False,
+        role: Literal["voter", "worker"] | None = None,
         expect: int | None = None,
         leave: bool | None = None,
         recover_after: str | timedelta | None = None,
@@ -82,11 +85,14 @@ class Node:
         self._modules, self._in_process = _modules_of(jobs), in_process
         self.enabled: bool = is_enabled(enabled)
         self._peers = read = read_peers(peers, expect, os.environ)
-        self._leaves = bool(read.expect) if leave is None else leave
+        self._is_worker = is_worker(role, read, os.environ, is_enabled=self.enabled)
+        self._leaves = bool(read.expect or self._is_worker) if leave is None else leave
         self._options = [*map(str, options), *_recovery_options(recover_after, read.expect)]
         uses_tls = any(option.partition("=")[0] == "--tls-cert" for option in self._options)
         scheme = "https" if uses_tls or os.environ.get("PEERCRON_TLS_CERT") else "http"
         urls = [f"{scheme}://{beside(peer, HTTP_OFFSET)}" for peer in read.addresses]
+        if self._is_worker:
+            urls = worker_urls(os.environ) or urls
         self._application = Application(
             Path(data_dir).absolute(),
             read.addresses if read.is_given else (),
@@ -174,7 +180,7 @@ class Node:
             await self._client.close()
 
     def _spec(self) -> NodeSpec:
-        return node_spec(self._peers, self._options, leaves=self._leaves)
+        return node_spec(self._peers, self._options, leaves=self._leaves, is_worker=self._is_worker)
 
     def _on_node(self, address: str, urls: list[str]) -> None:
         self._address = address or None
@@ -182,7 +188,7 @@ class Node:
             self._use_ports(address, urls)
 
     def _use_ports(self, address: str, urls: list[str]) -> None:
-        if address and urls:
+        if address and urls and not self._is_worker:
             self.peers, self.urls[:] = (address,), urls
 
     def _expect_attachment(self) -> None:
@@ -205,6 +211,8 @@ class Node:
 
     def _why_no_leader(self, timeout_s: float) -> str:
         """Return "" if the cluster has a leader."""
+        if self._is_worker and self.enabled:  # its token cannot read the status
+            return "" if self._address else "the worker has not joined yet; the application's log says why"
         location = self._application.locate()
         if location.is_starting:
             return "the node has not started yet; the application's log says why"

@@ -26,6 +26,7 @@ _SETTINGS: Final = frozenset(
     {*(field.variable for field in FIELDS), CONFIG_VARIABLE, "PEERCRON_SECRET"}
     | {case(f"{name}_proxy") for name in ("http", "https", "no") for case in (str.lower, str.upper)}
 )
+_OF_WORKERS: Final = ("PEERCRON_ADDR", "PEERCRON_CACERT", "PEERCRON_TOKEN", "PEERCRON_TOKEN_FILE")
 #: A node reads the files of these options only at its start.
 _FILES: Final = ("--config", "--secret-file")
 #: The folder that contains the package peercron.
@@ -52,11 +53,15 @@ class NodeSpec(TypedDict):
     is_one_host: bool
     is_given: bool
     leaves: bool
+    #: True: the node is a worker, and the fields about peers mean nothing.
+    is_worker: bool
     options: list[str]
 
 
-def node_spec(peers: Peers, options: Sequence[str], *, leaves: bool) -> NodeSpec:
+def node_spec(peers: Peers, options: Sequence[str], *, leaves: bool, is_worker: bool = False) -> NodeSpec:
     variables = {name: os.environ[name] for name in sorted(os.environ.keys() & _SETTINGS - OWN_VARIABLES)}
+    if is_worker:
+        variables |= {name: os.environ.get(name, "") for name in _OF_WORKERS}
     # A node loads some of its modules late. So it must not outlive the deployment in which it is installed.
     code = (os.path.realpath(sys.prefix), os.path.realpath(INSTALLED_IN), sys.version)
     asked = (peers.addresses, peers.is_given, peers.expect, leaves, list(options), variables, code)
@@ -71,6 +76,7 @@ def node_spec(peers: Peers, options: Sequence[str], *, leaves: bool) -> NodeSpec
         is_one_host=peers.is_one_host,
         is_given=peers.is_given,
         leaves=leaves,
+        is_worker=is_worker,
         options=list(options),
     )
 

@@ -69,3 +69,26 @@ def _expect(given: int | None, environ: Mapping[str, str]) -> int:
     if not text.isdecimal() or int(text) > MEMBERS_MAX:
         raise ConfigError([Problem(label, f"must be a number from 1 to {MEMBERS_MAX}, not {text}")])
     return int(text)
+
+
+def is_worker(role: str | None, peers: Peers, environ: Mapping[str, str], *, is_enabled: bool) -> bool:
+    """Return whether the node is a worker. Raises ConfigError if the role is unknown, or a worker lacks its cluster."""
+    if role not in (None, "voter", "worker"):
+        raise ConfigError([Problem("role", f'must be "voter" or "worker"; got {role!r}')])
+    if (role or environ.get("PEERCRON_ROLE")) != "worker":
+        return False
+    problems = [Problem("peers", "a worker has none: it finds the voters in PEERCRON_ADDR")] * peers.is_given
+    if is_enabled and not worker_urls(environ):
+        problems.append(
+            Problem("PEERCRON_ADDR", "required for a worker: the voters, like https://a:8400,https://b:8400")
+        )
+    if is_enabled and not (environ.get("PEERCRON_TOKEN_FILE") or environ.get("PEERCRON_TOKEN")):
+        command = "peercron token create NAME --scope worker --group GROUP --namespace default --out FILE"
+        problems.append(Problem("PEERCRON_TOKEN_FILE", f"required for a worker; create a token: {command}"))
+    if problems:
+        raise ConfigError(problems)
+    return True
+
+
+def worker_urls(environ: Mapping[str, str]) -> list[str]:
+    return [url.strip() for url in environ.get("PEERCRON_ADDR", "").split(",") if url.strip()]

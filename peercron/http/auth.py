@@ -41,6 +41,8 @@ REQUIRED_SCOPE: web.RequestKey[Scope] = web.RequestKey("required_scope", Scope)
 #: Scopes of the PEERCRON_TOKEN of a running attempt. With this token the attempt can also save its checkpoint, and
 #: acquire locks that end with the attempt.
 RUN_SCOPES: Final = allowed((Scope.DATA,))
+#: Scopes of a worker token with a namespace. `worker_runs.check_route` allows only a few of their routes.
+APPLICATION_SCOPES: Final = frozenset({*RUN_SCOPES, Scope.JOBS})
 ALL_SCOPES: Final = allowed((Scope.ADMIN,))
 #: Sender of the request, for the audit log: a token, a user, root, a run or a webhook. Not set: the sender is unknown,
 #: because it did not have to identify itself.
@@ -284,6 +286,8 @@ def _caller(request: web.Request, known: KnownTokens) -> Caller:
             raise Refused(
                 "unauthenticated", f"token {token.name} expired at {instant(token.expires_ms)}; {GET_A_TOKEN}"
             )
+        if token.namespace:
+            return Caller(f"token {token.name}", APPLICATION_SCOPES, WorkerRun(token.namespace, (), token.group))
         return Caller(f"token {token.name}", allowed(token.scopes))
     if is_root(request):
         return Caller("root", ALL_SCOPES)

@@ -1,6 +1,7 @@
 """Limits of the credential of a run on a worker: it covers its own run, and the data of its job's namespace.
 
-A worker may be stolen, so its runs get less than the runs on members, which can read everything.
+A worker may be stolen, so its runs get less than the runs on members, which can read everything. The worker token of
+an application has the same limits, and can also define and claim the application's jobs.
 """
 
 from __future__ import annotations
@@ -11,9 +12,20 @@ from unicodedata import normalize
 
 from aiohttp import web
 
-from peercron.api import batches, client_sessions, external_triggers, locks, queues, runs, shared_state
+from peercron.api import (
+    application_jobs,
+    batches,
+    client_sessions,
+    external_triggers,
+    locks,
+    queues,
+    runs,
+    shared_state,
+    workers,
+)
 from peercron.api.endpoint import Endpoint
 from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.runs import Run
 from peercron.errors import Refused
@@ -40,15 +52,24 @@ OF_RUN: Final[Endpoints] = frozenset({runs.GET, runs.READ_LOG, runs.READ_PAYLOAD
 CHECKED_LATER: Final[Endpoints] = frozenset(
     {batches.RUN, batches.OPEN_FRAMES, client_sessions.OPEN, client_sessions.RENEW, client_sessions.CLOSE}
 )
+#: Routes for the token of an application. Their handlers call `check_namespace` or `check_client_session`.
+OF_APPLICATION: Final[Endpoints] = frozenset(
+    {
+        *(workers.IMPORT, application_jobs.OPEN, application_jobs.CHANGES, application_jobs.DECLARE),
+        *(application_jobs.WITHDRAW, application_jobs.CLAIM, application_jobs.FINISH),
+    }
+)
 
 
 @dataclass(frozen=True, slots=True)
 class WorkerRun:
-    """A run on a worker that sends a request."""
+    """A run on a worker, or the application of a worker, that sends a request."""
 
     namespace: str
     #: The id of the run. For a shard also that of its parent, which may be its PEERCRON_RUN_ID.
     run_ids: tuple[str, ...]
+    #: The group of an application's token. Empty: the sender is a run.
+    group: str = ""
 
 
 #: Set if the request has the credential of a run on a worker.
@@ -71,11 +92,19 @@ def check_route(request: web.Request, sender: WorkerRun) -> None:
     endpoint, path = request.get(ENDPOINT), request.match_info
     if endpoint in CHECKED_LATER or (endpoint in OF_RUN and path["id"] in sender.run_ids):
         return
+    if endpoint in OF_APPLICATION and sender.group:
+        return
     if endpoint not in IN_NAMESPACE and endpoint not in BY_FULL_NAME:
-        raise _forbidden(sender, "for more, give the job an access token of its own")
+        raise _forbidden(sender, "for more, use an access token with other scopes")
     namespace, slash, _ = normalize("NFC", path.get("name", "")).partition("/")
     if path.get("namespace", namespace if slash else "default") != sender.namespace:
         raise _forbidden(sender, f"write a key as {sender.namespace}:KEY, and other names as {sender.namespace}/NAME")
+
+
+def check_namespace(request: web.Request, namespace: str) -> None:
+    """Raise Refused if the request may not use this namespace."""
+    if namespace_of_sender(request) not in ("", namespace):
+        raise _forbidden(request[WORKER_RUN], f"it cannot use {namespace[:NAME_LENGTH_MAX]}")
 
 
 def namespace_of_sender(request: web.Request) -> str:
@@ -102,11 +131,19 @@ async def check_client_session(request: web.Request, client: int) -> None:
     if sender is None or not client:
         return
     await check_was_issued(request, client)
-    lease = node_of(request).state.leases.get(client)
-    if lease is not None and (lease.kind is not LeaseKind.CLIENT or lease.namespace != sender.namespace):
+    state = node_of(request).state
+    if (lease := state.leases.get(client)) is None:
+        return
+    namespace = state.schedulers.get(client, lease.namespace) if sender.group else lease.namespace
+    if lease.kind is not LeaseKind.CLIENT or namespace != sender.namespace:
         raise _forbidden(sender, "open a client session with this credential")
 
 
 def _forbidden(sender: WorkerRun, advice: str) -> Refused:
-    limit = f"its own run, and the keys, locks, queues and events of namespace {sender.namespace}"
-    return Refused("forbidden", f"permission denied: a run on a worker can use only {limit}; {advice}")
+    who = (
+        "this worker token can use only its application's jobs"
+        if sender.group
+        else "a run on a worker can use only its own run"
+    )
+    data = f"the keys, locks, queues and events of namespace {sender.namespace}"
+    return Refused("forbidden", f"permission denied: {who}, and {data}; {advice}")

@@ -74,7 +74,7 @@ ROUTES_BY_SCOPE = {
         | POST /v1/runs/{id}:retry | POST /v1/flows/{id}:retry | POST /v1/flows/{id}:cancel
     """,
     "jobs": """
-        POST /v1/alerts:silence | POST /v1/modules:reload
+        POST /v1/alerts:silence | POST /v1/workers:import | POST /v1/modules:reload
         | POST /v1/schedulers | POST /v1/application-jobs:declare | POST /v1/application-jobs:withdraw
         | POST /v1/application-jobs:claim | POST /v1/application-jobs:finish
         | POST /v1/jobs | PUT /v1/jobs/{name} | PATCH /v1/jobs/{name} | DELETE /v1/jobs/{name} | POST /v1/apply

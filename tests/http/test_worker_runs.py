@@ -1,6 +1,7 @@
 """A worker's token, its key and the credentials of its runs open only the routes that are listed here."""
 
 import json
+import re
 from types import SimpleNamespace
 from urllib.parse import quote
 
@@ -167,3 +168,75 @@ async def test_the_node_decides_what_a_retry_may_do_after_its_job_has_moved_to_w
     place(node.state)
     assert node.state.runs[run_id].live_attempt.member == "w1.0a"
     assert code(await site.get("/v1/jobs", **own())) == (403, "forbidden")
+
+
+@pytest.fixture
+async def application(site, worker):
+    body = {"name": "shop", "scopes": ["worker"], "group": "web", "namespace": "shop"}
+    return (await site.ask("POST", "/v1/tokens", body, **worker.admin)).json["token"]
+
+
+async def test_the_token_of_an_application_opens_its_namespace_and_the_routes_of_its_jobs(site, application):
+    listed = {" ".join(route.split()) for route in OPEN_TO_RUNS.split("|") if "/runs/" not in route}
+    of_jobs = {f"POST /v1/application-jobs:{verb}" for verb in ("declare", "withdraw", "claim", "finish")}
+    assert await routes_not_refused(site, application) == {
+        *listed, *of_jobs, "POST /v1/workers:import", "POST /v1/schedulers",
+    }  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("path", "body"),
+    [
+        ("/v1/schedulers", {"label": "a:1", "namespace": "bank"}),
+        ("/v1/application-jobs:declare", {"job": "bank/x", "function": "f", "schedule": "s"}),
+        (
+            "/v1/application-jobs:declare",
+            {"job": "shop/sync", "function": "f", "schedule": "s", "replaces_owner": "ci"},
+        ),
+        ("/v1/application-jobs:withdraw", {"job": "bank/x"}),
+        ("/v1/application-jobs:claim", {"job": "bank/x", "scheduler": 1, "due_ms": 1, "slot_ms": 1}),
+        ("/v1/application-jobs:finish", {"run": "1/1", "scheduler": None, "outcome": "failed"}),
+    ],
+)
+async def test_it_cannot_act_for_the_scheduler_of_another_namespace(site, worker, application, path, body):
+    theirs = await site.ask("POST", "/v1/schedulers", {"label": "b:1", "namespace": "bank"}, **worker.admin)
+    body = {key: theirs.json["scheduler"] if value is None else value for key, value in body.items()}
+    assert code(await site.ask("POST", path, body, **with_token(application))) == (403, "forbidden")
+
+
+async def define(site, token, *tables):
+    jobs = [{"name": "mail", "namespace": "shop", "class": "app:Mail", "every": "1h"} | table for table in tables]
+    jobs = [{key: value for key, value in job.items() if value is not None} for job in jobs]
+    return await site.ask("POST", "/v1/workers:import", {"module": "app", "jobs": jobs}, **with_token(token))
+
+
+async def test_it_defines_python_jobs_only_for_its_group_and_changes_no_other_job(site, application):
+    def groups():
+        return {job.key: job.definition.workers for job in site.node.state.jobs.values()}
+
+    answer = await define(site, application, {"workers": ["db"]}, {"name": "sync"})
+    assert (answer.json["changed"], [each["job"] for each in answer.json["skipped"]]) == (1, ["shop/sync"])
+    assert groups() == {"shop/sync": ("web",), "shop/mail": ("web",)}
+    await define(site, application)
+    assert list(groups()) == ["shop/sync"]
+
+
+@pytest.mark.parametrize(
+    "table",
+    [
+        {"class": None, "shell": "id"},
+        {"namespace": "bank"},
+        {"every": None, "after": ["bank/close"]},
+        {"lock": "bank/l"},
+        {"every": None, "mode": "queue", "queue": "bank/q"},
+        {"every": None, "on": {"event": "bank/e"}},
+        {"every": None, "on": {"tcp": "127.0.0.1:1"}},
+        {"every": None, "when": 'state("bank:k") > 1'},
+        {"ping": "http://127.0.0.1:1/"},
+    ],
+    ids=str,
+)
+async def test_its_jobs_reach_neither_the_members_nor_another_namespace(site, application, table):
+    index, answer = site.node.state.index, await define(site, application, table)
+    assert re.search("outside the token's|must be a Python job|a worker token cannot", answer.text), answer.text
+    assert site.node.state.index == index

@@ -361,7 +361,12 @@ class Claimer:
 
     def _name_old_jobs(self) -> None:
         self._look_for_old_s = None
-        found = self.cluster.request("GET", "/v1/jobs", namespace=self.cluster.namespace, owner=OLD_OWNER, limit=20)
+        try:
+            found = self.cluster.request("GET", "/v1/jobs", namespace=self.cluster.namespace, owner=OLD_OWNER, limit=20)
+        except Refused as error:
+            if error.code == "forbidden":  # a worker token cannot list jobs
+                return
+            raise
         if found["jobs"]:
             log.warning(
                 "jobs of peercron.apscheduler still run, because no job here has their ids: %s (%d in all); "

@@ -31,7 +31,9 @@ def create_token(state: ClusterState, command: CreateToken) -> Verdict:
         del state.tokens[digest]
     scopes = tuple([scope for scope in Scope if scope in command.scopes])
     expires_ms = state.now_ms + command.ttl_ms if command.ttl_ms else 0
-    state.tokens[command.digest] = Token(command.name, scopes, state.now_ms, expires_ms, command.group)
+    state.tokens[command.digest] = Token(
+        command.name, scopes, state.now_ms, expires_ms, command.group, command.namespace
+    )
     state.record_event("token", "created", command.name, scopes=",".join(scopes))
     return Done(state.index, command.name)
 
@@ -65,6 +67,10 @@ def _flaw(command: CreateToken) -> str:
         return coded("worker_scope_group")
     if command.group and not is_valid_name(command.group):
         return coded("invalid_name", "group", NAME_LENGTH_MAX, command.group[:NAME_LENGTH_MAX])
+    if command.namespace and not is_valid_name(command.namespace):
+        return coded("invalid_name", "namespace", NAME_LENGTH_MAX, command.namespace[:NAME_LENGTH_MAX])
+    if command.namespace and not command.group:
+        return coded("worker_scope_namespace")
     if not 0 <= command.ttl_ms <= TOKEN_MS_MAX:
         return coded("token_lifetime", TOKEN_MS_MAX // 86400000)
     return ""

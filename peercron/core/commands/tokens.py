@@ -7,7 +7,11 @@ from peercron.core.model.tokens import DIGEST_BYTES, Scope
 from peercron.core.stored_format import since
 
 
-@command("create_token", since=2, bounds={"name": NAME, "digest": Bound(DIGEST_BYTES, "bytes"), "group": NAME})
+@command(
+    "create_token",
+    since=2,
+    bounds={"name": NAME, "digest": Bound(DIGEST_BYTES, "bytes"), "group": NAME, "namespace": NAME},
+)
 class CreateToken(Command):
     """Create an access token. Once a token exists, clients need one to access the nodes.
 
@@ -21,8 +25,9 @@ class CreateToken(Command):
     scopes: tuple[Scope, ...]
     #: Lifetime of the token. 0: the token is valid until it is revoked.
     ttl_ms: int = 0
-    #: See `Token.group`.
+    #: See `Token`.
     group: str = since(4, default="")
+    namespace: str = since(4, default="")
 
 
 @command("revoke_token", since=2)

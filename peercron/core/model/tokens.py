@@ -32,7 +32,7 @@ SCOPE_DESCRIPTIONS: Final[dict[Scope, str]] = {
     Scope.RUN: "run, cancel, retry, backfill, fail back, pause and resume existing jobs",
     Scope.JOBS: "define calendars, pools and jobs, which can run any command on the nodes",
     Scope.ADMIN: "do everything, including managing members and tokens, restoring snapshots and pausing the cluster",
-    Scope.WORKER: "add workers to one group, and nothing else",
+    Scope.WORKER: "add workers to one group; with a namespace, also act as the application there",
 }
 #: Scope -> the scopes that it includes. All but `worker` include `read`, because clients read what they change.
 INCLUDED_SCOPES: Final[dict[Scope, frozenset[Scope]]] = {
@@ -54,6 +54,9 @@ class Token:
     expires_ms: int = 0
     #: With scope worker: the group that the workers join. Empty with all other scopes.
     group: str = since(4, default="")
+    #: With scope worker: the namespace of an application. The token can also use the data there, and define and claim
+    #: Python jobs there that run on its group. Empty: the token only adds workers.
+    namespace: str = since(4, default="")
 
     def alive(self, now_ms: int) -> bool:
         return not self.expires_ms or now_ms < self.expires_ms

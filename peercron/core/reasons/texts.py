@@ -599,6 +599,7 @@ TEXTS: Final[dict[str, str]] = {
     "name_of_online_worker": "another worker with the name {0} is online; stop it, or choose another name with --name",
     "too_many_workers": "the cluster has {0} workers, which is the limit; remove those that are gone with `peercron worker remove`",
     "worker_scope_alone": "scopes: worker cannot be combined with other scopes, because every host of the group gets the token",
+    "worker_scope_namespace": "namespace: only a token with scope worker has one",
     "worker_scope_group": "group: must be given with scope worker, and only with it",
     "only_on_workers": "the job runs only on workers",
     "not_in_workers": "its group is not in the job's workers",

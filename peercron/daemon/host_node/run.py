@@ -60,6 +60,10 @@ async def _run(folder: Path, listener: socket.socket, spec: NodeSpec, read_optio
     received = Signals.unset()
     signals = received.handle()
     try:
+        if spec["is_worker"]:
+            from peercron.daemon.host_node.worker import HostWorker
+
+            return await HostWorker(folder, spec, received, read_options(spec["options"])).run(listener, signals)
         return await HostNode(folder, spec, received, read_options).run(listener, signals)
     finally:
         signals.ignore()

@@ -46,7 +46,9 @@ async def create_token(request: web.Request, body: api.NewTokenBody) -> api.Toke
     """
     token = fresh_token() if body.digest is None else ""
     digest = digest_of(token) if body.digest is None else bytes.fromhex(body.digest)
-    command = CreateToken(body.name, digest, tuple(body.scopes), millis(body.expires), body.group or "")
+    command = CreateToken(
+        body.name, digest, tuple(body.scopes), millis(body.expires), body.group or "", body.namespace or ""
+    )
     if not node_of(request).access().required and not _is_shown(request, command.digest) and not is_root(request):
         raise ConfigError([Problem("digest", FIRST_TOKEN)])
     await commit(request, command)
@@ -80,4 +82,8 @@ def _token_view(request: web.Request, token: Token) -> api.TokenView:
         "expires_at": views.instant(token.expires_ms or None),
         "expired": not token.alive(now_ms),
     }
-    return {**view, "group": token.group} if token.group else view
+    if token.group:
+        view["group"] = token.group
+    if token.namespace:
+        view["namespace"] = token.namespace
+    return view
