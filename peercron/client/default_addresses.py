@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import ipaddress
-import struct
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from peercron.net.address import join_address
+from peercron.net.address import host_in_proc, join_address
 
 HTTP_PORT: Final = 8400
 DEFAULT_ADDRESS: Final = f"http://127.0.0.1:{HTTP_PORT}"
@@ -39,6 +38,4 @@ def _listening_hosts(table: Path) -> Iterator[ipaddress.IPv4Address | ipaddress.
         _, local, _, state, *_ = line.split()
         host, _, port = local.partition(":")
         if state == _LISTENING and int(port, 16) == HTTP_PORT:
-            # The kernel prints each 32-bit word of the address as a number in the byte order of the machine.
-            words = [int(host[start : start + 8], 16) for start in range(0, len(host), 8)]
-            yield ipaddress.ip_address(struct.pack(f"={len(words)}I", *words))
+            yield host_in_proc(host)

@@ -337,14 +337,12 @@ class _SettingsReader(ValueReader):
         data_dir = self.get("data_dir") or Path("peercron-data") / name
         for text in misspelt_variables(environ):
             self.warn("misspelt_variable", text)
-        tls = self.tls()
-        seed, imports = self.existing("seed"), self.imports()
+        tls, seed, imports = self.tls(), self.existing("seed"), self.imports()
         if self.get("first_token") and secret is None and max(len(peers), self.get("expect")) > 1:
             self.wrong("first_token", "requires --secret-file, from which all nodes derive the same token")
         remove_dead_after_ms, runs_max, expect = self.absence_ms("remove_dead_after"), self.runs_max(), self.expect()
         bootstrap, recover_after_ms = self.bootstrap(), self.absence_ms("recover_after")
-        lost_after_max_ms = self.duration_ms("lost_after_max", 0)
-        stop_wait_ms = self.duration_ms("stop_wait", 0)
+        lost_after_max_ms, stop_wait_ms = self.duration_ms("lost_after_max", 0), self.duration_ms("stop_wait", 0)
         keep_history_ms = self.duration_ms("keep_history", KEEP_HISTORY_MS_MIN)
         keep_output_ms = self.duration_ms("keep_output", KEEP_OUTPUT_MS_MIN)
         history_bytes_max = self.size("history_max", HISTORY_BYTES_MAX_MIN)

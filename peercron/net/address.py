@@ -181,3 +181,11 @@ def default_name(host: str, port: int, *, with_port: bool) -> str:
     """Return the default name of a node: its host, or host-port. Invalid characters are replaced by dashes."""
     text = f"{host}-{port}" if with_port else host
     return re.sub(r"[^A-Za-z0-9._-]", "-", text).lstrip("-._")
+
+
+def host_in_proc(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
+    """Read an address of /proc/net/tcp. The kernel prints each 32-bit word as a number in the machine's byte order."""
+    import struct
+
+    words = [int(text[start : start + 8], 16) for start in range(0, len(text), 8)]
+    return ipaddress.ip_address(struct.pack(f"={len(words)}I", *words))

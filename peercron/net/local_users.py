@@ -13,6 +13,8 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from peercron.net.address import host_in_proc
+
 _NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST, _NLMSG_ERROR = 4, 20, 1, 2
 _LISTENING: Final = 10
 _ALL_BITS: Final = 0xFFFFFFFF
@@ -93,9 +95,3 @@ def _read_tables(local: _End, remote: _End) -> Iterator[_Socket]:
 def _listed(text: str) -> _End:
     host, _, port = text.partition(":")
     return _end((str(host_in_proc(host)), int(port, 16)))
-
-
-def host_in_proc(text: str) -> IPv4Address | IPv6Address:
-    """Read an address of /proc/net/tcp. The kernel prints each 32-bit word as a number in the machine's byte order."""
-    words = [int(text[start : start + 8], 16) for start in range(0, len(text), 8)]
-    return ip_address(struct.pack(f"={len(words)}I", *words))
