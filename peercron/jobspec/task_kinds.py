@@ -56,7 +56,8 @@ _HEADER = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 def read_task(table: JobTable, add_problem: AddProblem) -> Task:
     given = [key for key in TASK_KEYS if getattr(table, fields_of(JobTable)[key].attribute) is not None]
     if len(given) != 1:
-        add_problem(given[1] if given else "command", exactly_one_of(list(TASK_KEYS), given))
+        offered = [key for key in TASK_KEYS if key != "application" or key in given]  # only schedulers write this key
+        add_problem(given[1] if given else "command", exactly_one_of(offered, given))
     for key, tasks in KEYS_OF_TASKS.items():
         if getattr(table, key) is not None and given and not set(tasks) & set(given):
             hint = _KEYS_IN_CONTAINER.get(key, "") if "container" in given else ""

@@ -323,5 +323,6 @@ def test_the_example_of_a_key_is_valid(key: str, example: str) -> None:
     if given.keys() & set(DOCUMENT_KEYS) - {"owner"}:
         read_document(given)
     else:
-        task = {} if given.keys() & {"command", "shell", "http", "tcp", "class", "container"} else {"shell": "true"}
+        tasks = {"command", "shell", "http", "tcp", "class", "container", "application"}
+        task = {} if given.keys() & tasks else {"shell": "true"}
         read_document({"jobs": [{"name": "example"} | task | given]})

@@ -35,8 +35,8 @@ def digest(*parts: object) -> str:
 def name_of_id(alias: str, job_id: str) -> str:
     """Return the name in the cluster of the job with this id in this store.
 
-    >>> name_of_id("default", "report"), name_of_id("mail", "report"), name_of_id("default", "user 7")
-    ('report', 'mail.report', 'user-7-...')
+    >>> name_of_id("default", "report"), name_of_id("mail", "report"), name_of_id("default", "user 7")[:7]
+    ('report', 'mail.report', 'user-7-')
     """
     name = job_id if alias == "default" else f"{alias}.{job_id}"
     return name if is_valid_job_name(name) and is_normalized("NFC", name) else f"{slug(name)}-{digest(alias, job_id)}"

@@ -10,6 +10,13 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.command_result import Refused
 from peercron.core.commands.alerts import RouteAlerts, SetChannel, SilenceAlerts
+from peercron.core.commands.application_jobs import (
+    ClaimRun,
+    ExpireApplicationJob,
+    FinishClaimedRun,
+    OpenScheduler,
+    WithdrawJob,
+)
 from peercron.core.commands.audit import RecordChange
 from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.declaration import COMMANDS, Bound
@@ -26,6 +33,7 @@ from peercron.core.commands.size_limits import oversize
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.locks import Claim
+from peercron.core.model.runs import AttemptState
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import EventTrigger
 from tests.core.builders import NOW, cluster, put
@@ -54,6 +62,11 @@ SAMPLES: tuple[Any, ...] = (
     SilenceAlerts("etl-*", 1),
     RecordChange("remove_member", "n9"),
     PauseJob("default/hello", 1),
+    OpenScheduler("default", "web:7", 15_000),
+    WithdrawJob("default/hello"),
+    ClaimRun("default/hello", 1, "v", 1, 1, 2),
+    FinishClaimedRun("none", 1, AttemptState.FAILED),
+    ExpireApplicationJob("none"),
 )
 #: Commands whose texts are limited elsewhere: by the limit for the length of URLs, or by the validation of job
 #: definitions.
