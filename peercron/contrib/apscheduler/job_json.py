@@ -84,8 +84,8 @@ def _encode_zone(zone: tzinfo) -> object:
 
 def _encode_object(value: Any) -> object:
     """Encode an object that its class and its state describe fully."""
-    reduced: Any = value.__reduce_ex__(2)
-    make, arguments, state, *items = (*reduced, None)
+    reduced = [*value.__reduce_ex__(2), None]
+    make, arguments, state, *items = reduced
     if make is not vars(copyreg)["__newobj__"] or arguments != (type(value),) or any(items):
         raise TypeError(f"{type(value).__qualname__} has no form in JSON")
     return _marked("object", type(value), state)

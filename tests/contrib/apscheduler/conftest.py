@@ -128,7 +128,7 @@ class World:
             return self.commit(CloseClient(client)) if method == "DELETE" else {}
         route = ROUTES[path]
         with pytest.raises(StopIteration) as ended:
-            inspect.unwrap(route.handler)(self, msgspec.convert(body or params, route.endpoint.takes)).send(None)
+            inspect.unwrap(route.handler)({}, msgspec.convert(body or params, route.endpoint.takes)).send(None)
         if path.endswith(":claim") and self.answers_to_drop:
             self.answers_to_drop -= 1
             raise OutcomeUnknown("the answer was lost")
