@@ -43,7 +43,10 @@ class LeaseClock(SystemClock):
     """
 
     def monotonic(self) -> float:
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
+        if hasattr(time, "CLOCK_BOOTTIME"):
+            return time.clock_gettime(time.CLOCK_BOOTTIME)
+        # On macOS this clock counts the time of sleep, and on Windows `time.monotonic` does.
+        return time.clock_gettime(time.CLOCK_MONOTONIC) if hasattr(time, "clock_gettime") else time.monotonic()
 
 
 def thread_seconds() -> float:

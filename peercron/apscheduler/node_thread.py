@@ -23,6 +23,7 @@ from peercron.core.limits import PAUSE_MS_MAX
 from peercron.embedded import NodeInThread, server_processes, start_in_thread
 from peercron.embedded.node_for_threads import call_at_exit
 from peercron.errors import PeercronError, Refused
+from peercron.host.systems import is_linux
 from peercron.units import counted
 
 #: Owner of all jobs that schedulers add.
@@ -125,7 +126,8 @@ class NodeThread:
         # last changes while the node is still running.
         call_at_exit(self.stop)
         folder = Path(self._arguments.get("data_dir", DEFAULT_FOLDER)).absolute()
-        output = _OutputPrinter(node, folder) if self._show_output else None
+        # On other systems the jobs run in this process, and print by themselves.
+        output = _OutputPrinter(node, folder) if self._show_output and is_linux() else None
         try:
             while self._send_next(client):
                 pass

@@ -20,6 +20,7 @@ from peercron.cli.output import (
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import lock_path
 from peercron.client.request_encoding import name_parameters
+from peercron.host.systems import require_linux
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -169,6 +170,8 @@ def acquire(
     the lock is not free within --wait.
     """
     from peercron.api.locks import AcquireBody
+
+    require_linux("a command under a lock")
     from peercron.cli.run_under_lock import HeldLock, run_under_lock
 
     body = AcquireBody(owner or "", kind=kind, permits=permits or 1, shared=shared)

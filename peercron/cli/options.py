@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from peercron.client.default_addresses import HTTP_PORT, default_addresses
+from peercron.host.systems import is_linux
 from peercron.text.decoding import TextError, decode_text
 
 if TYPE_CHECKING:
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
 
     from peercron.api.endpoint import Endpoint, In, Out
     from peercron.client import Connection
+    from peercron.client.application import Location
 
 #: The longest duration that an option accepts. A limit is needed because sockets reject timeouts of 300 years or more.
 DURATION_S_MAX = 366 * 86_400.0
@@ -62,7 +64,10 @@ class Options:
         """Return a connection to the cluster."""
         from peercron.client import Connection  # imported here, because --help and completion do not need it
 
-        return Connection(self.addresses, self.timeout_s, self._access_token(), self.cacert)
+        token = self._access_token()
+        if not self.given_addresses and (found := _development_scheduler()) is not None:
+            return Connection(found.addresses, self.timeout_s, token or found.credential, self.cacert)
+        return Connection(self.addresses, self.timeout_s, token, self.cacert)
 
     def _access_token(self) -> str:
         if self.token:
@@ -228,8 +233,23 @@ def common(*, root: bool = False, without: tuple[str, ...] = ()) -> Callable[[Co
     return decorate
 
 
+def _development_scheduler() -> Location | None:
+    """On macOS and Windows, return the scheduler that runs in the working directory. It needs a credential."""
+    if is_linux() or not os.path.exists("peercron-data"):
+        return None
+    from pathlib import Path
+
+    from peercron.client.application import Application
+    from peercron.client.node_directory import DEFAULT_FOLDER
+
+    found = Application(Path(DEFAULT_FOLDER).absolute()).locate()
+    return found if found.addresses else None
+
+
 def _addresses_here() -> tuple[str, ...]:
     """Return the addresses of the application that runs in the working directory, or else of a node on this host."""
+    if (found := _development_scheduler()) is not None:
+        return found.addresses
     if os.path.exists("peercron-data/node.json"):  # checked first, so that other commands start without these imports
         from pathlib import Path
 

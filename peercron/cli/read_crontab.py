@@ -6,7 +6,6 @@ Also determines what the file itself does not state: whether it is a system cron
 from __future__ import annotations
 
 import os
-import pwd
 import shutil
 import socket
 import sys
@@ -115,8 +114,10 @@ def _kind(path: Path, text: str, system: bool | None) -> Kind:
 
 def _has_user(name: str) -> bool:
     try:
+        import pwd
+
         pwd.getpwnam(name)
-    except KeyError:
+    except (KeyError, ImportError):  # ImportError: on Windows
         return False
     return True
 

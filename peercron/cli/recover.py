@@ -12,6 +12,7 @@ import click
 from peercron.cli.errors import FAILED, OK, USAGE
 from peercron.cli.options import common, options_of
 from peercron.cli.output import print_record
+from peercron.host.systems import require_linux
 from peercron.units import counted
 
 
@@ -40,6 +41,7 @@ def recover(*, force_new_cluster: bool, data_dir: Path, confirm: str | None) -> 
     The new cluster lacks the changes that this node had not received yet. So use this only if the other members cannot
     come back. Without --force-new-cluster the command only shows what is in the data directory.
     """
+    require_linux("peercron recover")
     # Other commands must never load the consensus code, so the import contracts in pyproject.toml forbid an `import`
     # statement here. That is why this command uses `import_module`.
     recovery = import_module("peercron.daemon.recovery")

@@ -13,6 +13,7 @@ import click
 
 from peercron.config.fields import CONFIG_VARIABLE, FIELDS, Field, Kind
 from peercron.host.parent_process import end_with_parent, wait_for_parent
+from peercron.host.systems import require_linux
 
 Command = Callable[..., Any]
 
@@ -63,6 +64,7 @@ def node(**flags: Any) -> int:
     To start a cluster, run the same command on every host. SIGUSR2 stops the node for a restart: its runs go on, and
     the next start takes them over.
     """
+    require_linux("peercron node", "use peercron.Node in a program, which starts a scheduler for development")
     has_parent = end_with_parent(os.environ)
     # A closed terminal must not end a node, not even one that is still starting.
     signal.signal(signal.SIGHUP, signal.SIG_IGN)

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import signal
 import sys
+import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from contextlib import contextmanager
+from functools import partial
 from types import FrameType
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, NoReturn, TypeVar
 
 from peercron.cli.errors import FAILED, OK, RUN_STATUS_MAX, WAITED_TOO_LONG
 from peercron.cli.options import Options
@@ -28,6 +31,8 @@ LARGE_POLL_S = 1
 #: `follow_job` gets at most this many runs in one response.
 RUNS = 20
 
+Result = TypeVar("Result")
+
 
 class WaitedTooLong(Exception):
     """Raised when the time limit of --wait has expired. The run itself continues."""
@@ -36,8 +41,7 @@ class WaitedTooLong(Exception):
 def follow_run(options: Options, run_id: str, wait_s: float | None) -> int:
     """Print a run's output until the run ends. Returns its exit code, or 124 if it still runs after `wait_s`."""
     try:
-        with _time_limit(wait_s):
-            run = _print_until_ended(options, run_id)
+        run = _within(wait_s, partial(_print_until_ended, options, run_id))
     except WaitedTooLong:
         print_line(f"run {run_id} continues; follow its output with: peercron run logs -f {run_id}", err=True)
         return WAITED_TOO_LONG
@@ -150,6 +154,27 @@ def follow_job(options: Options, runs_path: str) -> NoReturn:
             print_line(f"--- {run['id']}  {run['scheduled_for']}", err=True)
             _print_until_ended(options, run["id"])
         seen = {run["id"] for run in runs}
+
+
+def _within(seconds: float | None, work: Callable[[], Result]) -> Result:
+    """Return the result of the work, or raise WaitedTooLong. Windows has no alarm signal, so it needs a thread."""
+    if seconds is None or hasattr(signal, "SIGALRM"):
+        with _time_limit(seconds):
+            return work()
+    done: Future[Result] = Future()
+
+    def run() -> None:
+        try:
+            done.set_result(work())
+        except Exception as error:  # noqa: BLE001 - the caller raises it
+            done.set_exception(error)
+
+    thread = threading.Thread(target=run, daemon=True)
+    thread.start()
+    thread.join(seconds)
+    if not done.done():
+        raise WaitedTooLong
+    return done.result()
 
 
 @contextmanager

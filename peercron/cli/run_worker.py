@@ -14,6 +14,7 @@ from peercron.cli.options import options_of
 from peercron.cli.run_node import setting_options
 from peercron.config.fields import WORKER_FIELDS
 from peercron.host.parent_process import end_with_parent, wait_for_parent
+from peercron.host.systems import require_linux
 
 
 @click.command(
@@ -31,6 +32,7 @@ def worker(**flags: Any) -> int:
     A worker runs the jobs that name its group in `workers`. It has no vote, and opens no port. SIGUSR2 stops it for a
     restart: its runs go on, and the next start takes them over.
     """
+    require_linux("a worker")
     has_parent = end_with_parent(os.environ)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a closed terminal must not end a worker that is still starting
     before = options_of()  # these three may also stand before the command's name

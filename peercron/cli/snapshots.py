@@ -162,6 +162,8 @@ def _pieces(file: Path) -> Iterator[bytes]:
 
 def _sync_directory(directory: Path) -> None:
     """Sync the directory: without this a renamed file may be gone after a power failure."""
+    if not hasattr(os, "O_DIRECTORY"):  # Windows cannot open a directory
+        return
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)

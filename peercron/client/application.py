@@ -10,15 +10,16 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
 from peercron.api.credentials import root_credential
 from peercron.client import node_directory
 from peercron.client.default_addresses import default_addresses
-from peercron.client.node_directory import DEFAULT_FOLDER, RECORD, START_LOCK, NodeRecord
+from peercron.client.node_directory import DEFAULT_FOLDER, DEVELOPMENT, RECORD, START_LOCK, NodeRecord
 from peercron.clock import SystemClock
 from peercron.errors import ConfigError, Problem
+from peercron.host.systems import is_linux
 from peercron.net.address import is_loopback
 from peercron.text.decoding import TextError, decode_text
 
@@ -39,6 +40,20 @@ class Location(NamedTuple):
     #: True: a node is starting, so the client should wait and look again.
     is_starting: bool = False
     problem: str = ""
+
+
+class _Directory(Protocol):
+    def read_record(self, folder: Path) -> tuple[NodeRecord | None, bool]: ...
+    def is_starting(self, folder: Path) -> bool: ...
+
+
+def _directory() -> _Directory:
+    """Return the module that reads an application's data directory on this system."""
+    if is_linux():
+        return node_directory
+    from peercron.client import development_directory
+
+    return development_directory
 
 
 class Application:
@@ -64,13 +79,14 @@ class Application:
         self.start_node: Callable[[], object] | None = None
 
     def locate(self) -> Location:
-        record, serves = node_directory.read_record(self.folder)
+        directory = _directory()
+        record, serves = directory.read_record(self.folder)
         is_own = self.is_attached or not self._peers or (record is not None and record.peers == self._peers)
         if record is not None and serves and is_own:
             return Location(record.urls, _credential(record), record.ca_file)
         if self.start_node is not None:
             self.start_node()
-        is_starting = node_directory.is_locked(self.folder / START_LOCK) and (is_own or record is None)
+        is_starting = directory.is_starting(self.folder) and (is_own or record is None)
         is_starting = (is_starting or self.is_attached) and not self.has_failed
         if record is not None and is_own and any(not _is_on_loopback(url) for url in record.urls[1:]):
             return Location(record.urls, _credential(record), record.ca_file)  # other hosts can answer meanwhile
@@ -114,7 +130,7 @@ def find_application() -> Application | None:
     main = getattr(sys.modules.get("__main__"), "__file__", None)
     for parent in (".", *([os.path.dirname(main)] if main else [])):
         folder = Path(parent, DEFAULT_FOLDER)
-        if os.path.exists(folder / RECORD) or os.path.exists(folder / START_LOCK):
+        if any(os.path.exists(folder / name) for name in ((RECORD, START_LOCK) if is_linux() else (DEVELOPMENT,))):
             is_switched_off = os.environ.get("PEERCRON_EMBEDDED") == "0"
             return Application(folder.absolute(), urls=default_addresses(), is_switched_off=is_switched_off)
     return None

@@ -20,6 +20,8 @@ from typing import Final
 
 DEFAULT_FOLDER: Final = "peercron-data"
 SOCKET, START_LOCK, RECORD, STDERR = "node.sock", "node.start", "node.json", "node.stderr"
+#: The folder of the scheduler for development; see `development_directory`.
+DEVELOPMENT: Final = "development"
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +89,11 @@ def try_lock(path: Path) -> int | None:
             return None
         raise
     return descriptor
+
+
+def is_starting(folder: Path) -> bool:
+    """Return whether a node runs, or is about to."""
+    return is_locked(folder / START_LOCK)
 
 
 def is_locked(path: Path) -> bool:

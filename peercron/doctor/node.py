@@ -19,6 +19,7 @@ from peercron.core.model.task_kinds import CommandTask
 from peercron.doctor.history import history_findings
 from peercron.doctor.logged_warnings import logged_findings
 from peercron.doctor.long_turns import long_turn_findings
+from peercron.host.systems import is_linux
 from peercron.net.address import is_loopback, split_address
 from peercron.node.port import NodePort
 from peercron.telemetry.counters import Counters, Gauges
@@ -140,6 +141,8 @@ def clock_findings(where: str, gauges: Gauges) -> Iterator[Finding]:
 
 def disk_findings(where: str, data_dir: Path) -> Iterator[Finding]:
     """Yield a finding if the disk with the data directory is nearly full, or cannot be read."""
+    if not is_linux():  # the scheduler for development keeps its state in memory
+        return
     try:
         disk = os.statvfs(data_dir)
     except OSError as error:

@@ -71,9 +71,10 @@ class _Attempt:
         self._record = -1
 
     def lock(self, record: str) -> None:
-        """Raises OSError if the attempt must not start."""
-        self._record = lock_record(record)
-        _records.add(self._record)
+        """Raises OSError if the attempt must not start. The scheduler for development gives no record."""
+        if record:
+            self._record = lock_record(record)
+            _records.add(self._record)
 
     def unlock(self) -> None:
         record, self._record = self._record, -1
@@ -84,7 +85,7 @@ class _Attempt:
     def mask_references(self, launch: Any) -> None:
         """Mask the secrets that the job's `env` and `env_file` refer to. Raises Unresolved."""
         if launch["env"] or "env_file" in launch:
-            from peercron.execution.shepherd.environment import read_references  # it needs Linux, like the node
+            from peercron.execution.shepherd.environment import read_references  # few jobs need it
 
             self.mask = read_references(launch, os.environ)
             self._output.hide(self.mask)
@@ -112,8 +113,8 @@ class _Attempt:
 class ApplicationJobs:
     """The jobs of one process. Use it only in the event loop that is to run them. `JobModules` has the arguments."""
 
-    def __init__(self, modules: Sequence[str], *, main: str, in_process: bool) -> None:
-        self._modules = JobModules(modules, main=main, in_process=in_process)
+    def __init__(self, modules: Sequence[str], *, main: str, in_process: bool, runs_all: bool = False) -> None:
+        self._modules = JobModules(modules, main=main, in_process=in_process, runs_all=runs_all)
         self._runner = JobRunner(echo=in_process)
         self._declaration: Declaration | None = None
         self._connection: Callable[[Message], None] | None = None

@@ -30,10 +30,11 @@ class JobModules:
         modules: their names in this process.
         main: the name by which other processes import this program's main module, or "" if they cannot.
         in_process: import the modules here, and run their jobs here unless they need a process of their own.
+        runs_all: also run those here, because the system has no class processes.
     """
 
-    def __init__(self, modules: Sequence[str], *, main: str, in_process: bool) -> None:
-        self._main, self._in_process = main, in_process
+    def __init__(self, modules: Sequence[str], *, main: str, in_process: bool, runs_all: bool = False) -> None:
+        self._main, self._in_process, self._runs_all = main, in_process, runs_all
         self._names = list(dict.fromkeys(main if name in MAIN_NAMES else name for name in modules))
         self._has_jobs_in_main = any(name in MAIN_NAMES for name in modules)
         #: Module -> why it cannot be imported, as `class_loader.import_problem` returns it.
@@ -49,7 +50,7 @@ class JobModules:
         jobs = {
             self._target(kind): InProcessJob(insists=kind.in_process is True, is_plain=not is_coroutine(kind.run))
             for kind in kinds
-            if runs_in_application(kind, by_default=self._in_process)
+            if self._runs_here(kind)
         }
         directory = ""
         with suppress(OSError):  # the directory was removed
@@ -85,7 +86,10 @@ class JobModules:
         except AttributeError:
             return None
         is_job = isinstance(kind, type) and issubclass(kind, Job)
-        return kind if is_job and runs_in_application(kind, by_default=self._in_process) else None
+        return kind if is_job and self._runs_here(kind) else None
+
+    def _runs_here(self, kind: type[Job]) -> bool:
+        return self._runs_all or runs_in_application(kind, by_default=self._in_process)
 
     def _load(self, name: str) -> None:
         if (module := self._module(name)) is not None:

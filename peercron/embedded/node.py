@@ -19,13 +19,17 @@ from peercron.clock import SystemClock
 from peercron.embedded.node_enabled import VARIABLE, is_enabled
 from peercron.embedded.node_process import NodeStarter
 from peercron.embedded.node_spec import NodeSpec, node_spec
-from peercron.embedded.peers import HTTP_OFFSET, is_worker, read_peers, worker_urls
+from peercron.embedded.peers import HTTP_OFFSET, PEERS, is_worker, read_peers, worker_urls
 from peercron.errors import ConfigError, PeercronError, Problem
+from peercron.host.systems import is_linux, require_linux
 from peercron.jobs import AnyJob, Job
 from peercron.net.address import beside
 
 if TYPE_CHECKING:
     from peercron.client import Client
+    from peercron.embedded.attachment import Attachment
+    from peercron.embedded.development.attachment import DevelopmentAttachment
+    from peercron.embedded.in_process_jobs import ApplicationJobs
 
 #: How long an ending process waits for the jobs that run in it, before it cancels them.
 JOBS_END_S: Final = 5.0
@@ -43,6 +47,8 @@ class Node:
 
     All processes with the same `data_dir` are one application, and share one node. The node ends with the last of them.
     If that is a server's worker, the node first waits 15 seconds for a successor.
+
+    On macOS and Windows, the first process runs a scheduler for development instead, which keeps nothing.
 
     Args:
         peers: the addresses of the nodes that start the cluster, one for each host. All processes must give the same
@@ -109,7 +115,12 @@ class Node:
         #: Undoes `__aenter__`. None: no `async with` block uses this object now.
         self._exit: AsyncExitStack | None = None
         self._was_open = False
-        if not read.is_given and (record := read_record(self._application.folder)[0]) and not record.peers:
+        if (
+            is_linux()
+            and not read.is_given
+            and (record := read_record(self._application.folder)[0])
+            and not record.peers
+        ):
             self._use_ports(record.address, list(record.urls))
 
     @property
@@ -143,7 +154,6 @@ class Node:
         self._exit, self._was_open = AsyncExitStack(), True
         try:
             if self.enabled:
-                check_platform(sys.platform)
                 await self._attach(self._exit)
         except BaseException:  # Python calls `__aexit__` only after a successful `__aenter__`
             await self.__aexit__()
@@ -159,21 +169,32 @@ class Node:
             await self._close_client()
 
     async def _attach(self, undo: AsyncExitStack) -> None:
-        from peercron.embedded.attachment import Attachment
         from peercron.embedded.in_process_jobs import ApplicationJobs
 
         main: Any = sys.modules["__main__"]
         has_name = main.__spec__ is not None or getattr(main, "__file__", None)
-        jobs = ApplicationJobs(
-            self._modules, main=module_name("__main__") if has_name else "", in_process=self._in_process
-        )
-        attachment = Attachment(self._application, self._spec(), jobs, self._on_node)
+        name, runs_all = module_name("__main__") if has_name else "", not is_linux()
+        jobs = ApplicationJobs(self._modules, main=name, in_process=self._in_process or runs_all, runs_all=runs_all)
+        attachment = self._attachment(jobs)
         await jobs.start()
         # These run in reverse order. The client releases its locks while the node still answers.
         undo.push_async_callback(attachment.close)
         undo.push_async_callback(self._close_client)
         undo.push_async_callback(jobs.stop, wait_s=JOBS_END_S)
         await attachment.start()
+
+    def _attachment(self, jobs: ApplicationJobs) -> Attachment | DevelopmentAttachment:
+        if is_linux():
+            from peercron.embedded.attachment import Attachment
+
+            return Attachment(self._application, self._spec(), jobs, self._on_node)
+        if self._peers.is_given or self._is_worker:
+            client_only = f"set {VARIABLE}=0 to be only a client of that cluster"
+            what, variable = ("role", "PEERCRON_ROLE") if self._is_worker else ("peers", PEERS)
+            require_linux(what, f"leave out {what} and {variable} for a development scheduler, or {client_only}")
+        from peercron.embedded.development.attachment import DevelopmentAttachment
+
+        return DevelopmentAttachment(self._application, jobs, self._on_node)
 
     async def _close_client(self) -> None:
         if self._client is not None:
@@ -229,15 +250,6 @@ class Node:
         except PeercronError:
             return "the node of this host has not caught up with it yet"
         return ""
-
-
-def check_platform(platform: str) -> None:
-    """Raise ConfigError if nodes cannot run on this system. The error says what to do."""
-    if platform != "linux":
-        name = {"darwin": "macOS", "win32": "Windows"}.get(platform, platform)
-        where = "in WSL 2 or a container" if platform == "win32" else "in a container"
-        advice = f"run the program {where}, or start it without a node ({VARIABLE}=0 or enabled=False)"
-        raise ConfigError([Problem("peercron.Node", f"nodes need Linux, and this is {name}: {advice}")])
 
 
 def _recovery_options(recover_after: str | timedelta | None, expect: int) -> list[str]:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec
 from peercron.embedded import server_processes
 from peercron.embedded.node import STOP_S, Node
 from peercron.errors import ConfigError, Problem
+from peercron.host.systems import is_linux
 
 if TYPE_CHECKING:
     from peercron.client import SyncClient
@@ -102,7 +103,7 @@ class NodeInThread:
             log.warning("uWSGI stops threads between requests, so jobs wait: start it with --enable-threads")
         if server_processes.is_master():
             server_processes.call_in_workers(self._start_in_worker)
-            if not server_processes.may_change_user():
+            if is_linux() and not server_processes.may_change_user():
                 self._node._start_on_request()  # noqa: SLF001 - not for users
         else:
             _check_threads()

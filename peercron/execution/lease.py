@@ -9,10 +9,9 @@ from __future__ import annotations
 import math
 import mmap
 import struct
-import time
 from typing import NamedTuple
 
-from peercron.clock import LeaseClock
+from peercron.clock import LeaseClock, SystemClock
 from peercron.execution.constants import CONTAINER_KILL_LEAD_S
 from peercron.execution.guardian_protocol import Launch
 
@@ -26,7 +25,7 @@ def now() -> float:
 
 def from_monotonic(instant: float) -> float:
     """Convert an instant of CLOCK_MONOTONIC to the clock of `now`."""
-    return instant + now() - time.clock_gettime(time.CLOCK_MONOTONIC)
+    return instant + now() - SystemClock().monotonic()
 
 
 class Deadlines(NamedTuple):

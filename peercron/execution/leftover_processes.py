@@ -11,7 +11,6 @@ Processes that a job keeps in the background are left alone. Their shepherd has 
 
 from __future__ import annotations
 
-import fcntl
 import os
 import signal
 import threading
@@ -52,6 +51,8 @@ def claim_guardian_lock(folder: Path, wait_s: float | None = None) -> int:
 
 def take_lock(lock: int, timeout_s: float) -> bool:
     """Lock an open file. Returns False if another process still holds the lock after the timeout."""
+    import fcntl  # not on Windows
+
     deadline = now() + timeout_s
     while True:
         try:

@@ -9,6 +9,7 @@ import contextlib
 import ctypes
 import os
 import signal
+import sys
 
 PR_SET_PDEATHSIG = 1
 PR_SET_NAME = 15
@@ -16,7 +17,9 @@ PR_SET_CHILD_SUBREAPER = 36
 MCL_CURRENT = 1
 CLONE_FILES = 0x400
 
-_libc = ctypes.CDLL(None, use_errno=True)
+# The scheduler for development imports this module on other systems, but calls nothing of it.
+if sys.platform == "linux":
+    _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def become_subreaper() -> None:
@@ -27,12 +30,12 @@ def become_subreaper() -> None:
         raise OSError(ctypes.get_errno(), "cannot become a child subreaper")
 
 
-def die_with_parent(signum: int = signal.SIGKILL) -> None:
-    """Let the kernel send a signal to this process when its parent dies.
+def die_with_parent(signum: int | None = None) -> None:
+    """Let the kernel send a signal to this process when its parent dies. The default is SIGKILL.
 
     Switching to another user clears this setting, so call this function after the switch.
     """
-    _libc.prctl(PR_SET_PDEATHSIG, int(signum), 0, 0, 0)
+    _libc.prctl(PR_SET_PDEATHSIG, int(signal.SIGKILL if signum is None else signum), 0, 0, 0)
 
 
 def set_name(name: str) -> None:

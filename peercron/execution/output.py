@@ -106,14 +106,15 @@ class Output:
         with contextlib.suppress(OSError):
             # Leave an empty file empty: users then see the tail from the replicated state instead of the file.
             if size := os.fstat(file).st_size:
-                os.pwrite(file, mark, max(0, size - len(mark)))
+                os.lseek(file, max(0, size - len(mark)), os.SEEK_SET)
+                os.write(file, mark)
 
     def _write_file(self, data: bytes) -> None:
         if self.error or not data:
             return
         try:
             if self._file is None:
-                flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
+                flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | getattr(os, "O_BINARY", 0)
                 self._file = os.open(self._path, flags, 0o600)  # output may contain secrets
             while data:
                 data = data[os.write(self._file, data) :]

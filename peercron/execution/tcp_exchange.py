@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import struct
-import termios
 from typing import Final, NamedTuple
 
 from peercron.core.model.task_kinds import TcpTask
@@ -61,6 +59,9 @@ async def _wait_until_received(writer: asyncio.StreamWriter) -> None:
     Closing the connection earlier could lose data. If the socket has unread input, such as a greeting from the peer,
     the kernel discards all unsent data on close.
     """
+    import fcntl  # not on Windows
+    import termios
+
     connection = writer.get_extra_info("socket")
     while any(fcntl.ioctl(connection, termios.TIOCOUTQ, bytes(struct.calcsize("i")))):
         await asyncio.sleep(POLL_S)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -28,6 +29,8 @@ def free_space(folder: Path) -> str:
     """Return the free space on the disk of a folder as text, such as "0 of 6 MiB free"."""
     existing = next((path for path in (folder, *folder.parents) if path.exists()), folder)
     try:
+        if not hasattr(os, "statvfs"):  # on Windows
+            return f"{shutil.disk_usage(existing).free >> 20} MiB free"
         disk = os.statvfs(existing)
     except OSError as error:
         return f"free space unknown: {error.strerror}"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import os
 import secrets
@@ -123,6 +122,8 @@ def _digest(text: str) -> str:
 
 def _take_lock(descriptor: int) -> None:
     """Lock an open file. Raises BlockingIOError if another process holds the lock."""
+    import fcntl  # not on Windows
+
     for left in reversed(range(LOCK_TRIES)):
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import resource
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 from typing import Any, Final
@@ -19,6 +18,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from peercron.core.limits import WORKERS_MAX
+from peercron.host.open_files_limit import soft_limit
 
 log = logging.getLogger(__name__)
 
@@ -168,16 +168,14 @@ class Connections:
 
 def connections_max() -> int:
     """Return the connection limit. It leaves this process enough file descriptors for its own files."""
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft == resource.RLIM_INFINITY:
+    if (soft := soft_limit()) < 0:
         return CONNECTIONS_MAX
     return min(CONNECTIONS_MAX, max(1, soft // DESCRIPTORS_SHARE))
 
 
 def worker_connections_max() -> int:
     """Return the limit for connections of workers. With 8,192 open files, one node can hold all workers."""
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft == resource.RLIM_INFINITY:
+    if (soft := soft_limit()) < 0:
         return WORKER_CONNECTIONS_MAX
     return min(WORKER_CONNECTIONS_MAX, int(soft * WORKER_DESCRIPTORS_SHARE))
 

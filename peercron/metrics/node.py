@@ -11,8 +11,8 @@ values. The label for a job is `job_name`, because Prometheus sets the label `jo
 
 from __future__ import annotations
 
-import os
 import platform
+import shutil
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
@@ -70,8 +70,7 @@ def _certificate(certificates: NodeCertificates | None, now_ms: int) -> Metric:
 
 def _free_bytes(path: Path) -> float | None:
     with suppress(OSError):
-        disk = os.statvfs(path)
-        return disk.f_bavail * disk.f_frsize
+        return shutil.disk_usage(path).free
     return None
 
 

@@ -41,9 +41,12 @@ class _Socket(NamedTuple):
 
 
 def sender_of(transport: asyncio.BaseTransport | None) -> Sender:
-    """Return who is at the other end of a connection. Its first bytes must have arrived."""
+    """Return who is at the other end of a connection. Its first bytes must have arrived.
+
+    Only Linux tells the user, so elsewhere each sender counts as another user.
+    """
     names = [transport.get_extra_info(name) if transport is not None else None for name in ("peername", "sockname")]
-    if not names[0] or not names[1]:
+    if not names[0] or not names[1] or not hasattr(socket, "AF_NETLINK"):
         return Sender.OTHER_USER
     theirs, ours = _end(names[0]), _end(names[1])
     try:

@@ -6,8 +6,8 @@ when a member connects or disconnects, so that every node can answer a request f
 
 from __future__ import annotations
 
+import getpass
 import os
-import pwd
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple, overload
 
@@ -24,6 +24,7 @@ from peercron.core.reasons import words
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.core.views.disconnected_attempts import member_notes
 from peercron.core.views.json_rows import instant
+from peercron.host.systems import is_linux
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.membership.last_seen import LastSeen
 from peercron.units import counted, format_duration
@@ -294,6 +295,10 @@ class ClusterStatus:
 
 def _own_user() -> str:
     """Return the name of the user that this node runs as, or the user's number if there is no name."""
+    if not is_linux():
+        return getpass.getuser()
+    import pwd
+
     try:
         return pwd.getpwuid(os.getuid()).pw_name
     except KeyError:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
+import shutil
 import sqlite3
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -369,7 +369,6 @@ def _make_room(path: Path) -> None:
 def _check_room(folder: Path) -> None:
     """Raise OSError if the disk is almost full. The remaining space is reserved for the Raft log."""
     existing = folder if folder.exists() else folder.parent
-    disk = os.statvfs(existing)
-    free, size = disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize
+    size, _, free = shutil.disk_usage(existing)
     if free < min(FREE_BYTES_MIN, size * FREE_SHARE_MIN):
         raise OSError(f"no room for the history: {free_space(existing)}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 
 from peercron.cli.options import duration
+from peercron.host.systems import require_linux
 
 #: Maximum number of nodes. It is low, because each node is a real process, and a larger demo would show nothing new.
 NODES_MAX = 9
@@ -31,6 +32,7 @@ def demo(nodes: int, for_s: float | None, kill_at_s: float | None, as_json: bool
     The demo prints every run. If you kill a node, the demo restarts it after 8 s. At the end the demo checks the
     cluster's ledger. The exit code is 0 only if the ledger has every slot exactly once.
     """
+    require_linux("peercron demo")
     if kill_at_s is not None and nodes < NODES_TO_SURVIVE:
         raise click.BadParameter(
             f"must be at least {NODES_TO_SURVIVE} with --kill-leader-at: without its leader a cluster of {nodes} has "

@@ -22,8 +22,6 @@ FIRST_PEER_PORT = 7_400
 FIRST_HTTP_PORT = 8_400
 #: When the demo ends, each node has this long to stop after SIGTERM. Then it gets SIGKILL.
 STOP_S = 10.0
-#: Exit codes of a node that was stopped by a signal. They include 0, because a node exits cleanly on SIGTERM.
-_KILLED = (-signal.SIGKILL, -signal.SIGTERM, 0)
 
 
 class NodeEnded(PeercronError):
@@ -55,8 +53,8 @@ class DemoNode:
 
     @property
     def killed(self) -> bool:
-        """Whether somebody has ended the process with a signal."""
-        return self.process is not None and self.process.poll() in _KILLED
+        """Whether somebody has ended the process with a signal. A node exits with 0 on SIGTERM."""
+        return self.process is not None and self.process.poll() in (-signal.SIGKILL, -signal.SIGTERM, 0)
 
     def start(self) -> None:
         command = [sys.executable, "-m", "peercron", "--peers", ",".join(self.peers), "--self", self.peer]

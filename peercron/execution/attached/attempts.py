@@ -96,6 +96,8 @@ class AttachedAttempts:
         #: When the node's lease ends, on the clock of `lease.now`.
         self._stop_at = -math.inf
         self._has_adopted = False
+        #: False: the node runs in its only process, so no attempt outlives either of them.
+        self.keeps_records = True
         processes.on_change.append(self._handle_change)
         processes.on_message.append(self._handle_message)
 
@@ -146,7 +148,8 @@ class AttachedAttempts:
     def forget(self, run_id: str, token: int) -> None:
         if process := self._kept.pop(key := file_stem(run_id, token), None):
             process.send({"is": "forget", "key": key})
-            asyncio.get_running_loop().run_in_executor(None, records.remove_record, self._records / f"{key}.json")
+            if self.keeps_records:
+                asyncio.get_running_loop().run_in_executor(None, records.remove_record, self._records / f"{key}.json")
 
     def end_all(self, reason: str, *, spare_extended: bool = False) -> None:
         """Cancel all attempts, except those that may outlive a session."""
@@ -199,6 +202,8 @@ class AttachedAttempts:
         self._finish(attempt, attempt.ended)
 
     async def _is_dead(self, attempt: _Attempt) -> bool:
+        if not self.keeps_records:
+            return True
         try:
             return await asyncio.to_thread(records.remove_unless_locked, self._records / f"{attempt.key}.json")
         except OSError as error:
@@ -237,6 +242,8 @@ class AttachedAttempts:
     async def _write_record(self, attempt: _Attempt, task: ClassTask) -> bool:
         spec = attempt.spec
         attempt.timeout_at = lease.now() + spec.timeout_ms / 1_000 if spec.timeout_ms else math.inf
+        if not self.keeps_records:
+            return True
         record = {
             "spec": {name: getattr(spec, name) for name in (*KNOWN_AFTER_ADOPTION, "keep_on_disconnect")},
             "target": task.target,
@@ -276,7 +283,7 @@ class AttachedAttempts:
                 "key": attempt.key,
                 "launch": launch,
                 "work": work_of(attempt.spec, task, ca=self._ca, now_ms=self._clock.wall_ms()),
-                "record": str(self._records / f"{attempt.key}.json"),
+                "record": str(self._records / f"{attempt.key}.json") if self.keeps_records else "",
                 "output": str(self._outputs / f"{attempt.key}.log"),
             }
         )

@@ -7,13 +7,16 @@ overrides these variables, its `env` overrides the file, and the PEERCRON_* vari
 
 from __future__ import annotations
 
-import pwd
 from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING
 
 from peercron.execution.guardian_protocol import EnvFile, Launch
 from peercron.execution.secrets.env_file import parse_env_file, secrets_among
 from peercron.host.references import read_bytes, read_secret
 from peercron.text.masking import NO_MASK, Mask
+
+if TYPE_CHECKING:
+    import pwd
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _INHERITED = ("PATH", "LANG", "LANGUAGE", "TZ")

@@ -1,0 +1,165 @@
+"""The executor of the scheduler for development. It gives each attempt to the application's side of this process."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from peercron.clock import Clock
+from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import ClassTask
+from peercron.execution import reasons
+from peercron.execution.attached.attempts import AttachedAttempts
+from peercron.execution.attached.failures import FailureReports
+from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses, Message
+from peercron.execution.constants import OUTPUT_FILES_MAX, OUTPUT_PRUNE_EVERY
+from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule
+from peercron.execution.output_retention import prune
+from peercron.execution.process_attempts import file_stem
+from peercron.jobspec.schema import JOB_KEYS
+from peercron.text.decoding import without_surrogates
+
+ONLY_PYTHON: Final = "the scheduler for development runs only Python jobs; this job needs a node on Linux"
+
+Key = tuple[str, int]
+
+
+class InProcessExecutor:
+    """Implements `Executor`; `execution.supervisor.Supervisor` documents the methods. It never waits for a thread."""
+
+    def __init__(
+        self,
+        config: ExecutionConfig,
+        processes: AttachedProcesses,
+        clock: Clock,
+        on_started: Callable[[str, int, int], None],
+        on_finished: Callable[[AttemptResult], None],
+    ) -> None:
+        self._config, self._processes, self._clock, self._on_finished = config, processes, clock, on_finished
+        self._outputs = config.data_dir / "output"
+        self._failures = FailureReports(processes)
+        self._attempts = AttachedAttempts(
+            config,
+            processes,
+            clock,
+            lambda spec, started_ms: on_started(spec.run_id, spec.token, started_ms),
+            self._handle_end,
+            lambda spec, _: self._start(spec),
+        )
+        self._attempts.keeps_records = False
+        self.running: dict[Key, AttemptSpec] = {}
+        self.ready: dict[Key, AttemptSpec] = {}
+        self.on_ready: Callable[[str, int], None] = lambda _run_id, _token: None
+        self._unforgotten: set[Key] = set()
+        self._ended = 0
+        self._described: asyncio.Queue[list[ImportedModule]] = asyncio.Queue()
+        processes.on_message.append(self._handle_message)
+
+    async def start(self) -> None:
+        self._outputs.mkdir(exist_ok=True)
+
+    def launch(self, spec: AttemptSpec) -> None:
+        if (key := (spec.run_id, spec.token)) in self.running or key in self._unforgotten:
+            return
+        self.running[key] = spec
+        if spec.until is None:
+            self._unforgotten.add(key)
+        if spec.held:
+            self.ready[key] = spec
+            asyncio.get_running_loop().call_soon(self._report_ready, key)
+        else:
+            self._start(spec)
+
+    def release(self, run_id: str, token: int) -> None:
+        if (spec := self.ready.pop((run_id, token), None)) is not None:
+            self._start(replace(spec, held=False))
+
+    def stop(self, run_id: str, token: int, reason: str) -> None:
+        if (spec := self.ready.pop((run_id, token), None)) is not None:
+            self._end_unstarted(spec, AttemptState.CANCELLED, reasons.not_started(reason))
+        self._attempts.stop(run_id, token, reason)
+
+    def set_lease(self, stop_at_monotonic_s: float, kill_at_monotonic_s: float) -> None:
+        self._attempts.set_lease(stop_at_monotonic_s)
+
+    def extend(self, run_id: str, token: int, lost_after_s: float) -> None:
+        self._attempts.extend(run_id, token, lost_after_s)
+
+    def held(self) -> set[Key]:
+        return self._unforgotten | {key for key, spec in self.running.items() if spec.until is None}
+
+    def forget(self, run_id: str, token: int) -> None:
+        self._unforgotten.discard((run_id, token))
+        self._attempts.forget(run_id, token)
+
+    async def end_unextended(self, reason: str) -> None:
+        self._attempts.end_all(reason, spare_extended=True)
+
+    async def kill_all(self, reason: str) -> None:
+        self._attempts.end_all(reason)
+
+    def ends_with_node(self) -> bool:
+        return bool(self.running)
+
+    async def detach(self, grace_s: float) -> None:
+        await self.close(grace_s)
+
+    async def close(self, grace_s: float) -> None:
+        self._processes.close()
+        await self._attempts.close(0.0)
+        await self._failures.close()
+
+    async def scan(self, *, renew_workers: bool = False) -> list[ImportedModule]:
+        while (process := self._processes.newest()) is None:
+            await self._processes.changed()
+        process.send({"is": "describe", "modules": self._processes.modules, "keys": list(JOB_KEYS)})
+        return await self._described.get()
+
+    def log_path(self, run_id: str, token: int) -> Path | None:
+        path = self._output(run_id, token)
+        return path if path.is_file() and path.stat().st_size else None
+
+    def _output(self, run_id: str, token: int) -> Path:
+        return self._outputs / f"{file_stem(run_id, token)}.log"
+
+    def _report_ready(self, key: Key) -> None:
+        if key in self.ready:
+            self.on_ready(*key)
+
+    def _start(self, spec: AttemptSpec) -> None:
+        if isinstance(spec.task, ClassTask):
+            self._attempts.launch(spec, insists=True)
+        else:
+            self._end_unstarted(spec, AttemptState.FAILED, ONLY_PYTHON)
+
+    def _end_unstarted(self, spec: AttemptSpec, outcome: AttemptState, reason: str) -> None:
+        result = AttemptResult(spec.run_id, spec.token, outcome, None, None, self._clock.wall_ms(), reason)
+        self._handle_end(replace(result, never_started=outcome is AttemptState.CANCELLED), is_logged=False)
+
+    def _handle_message(self, _: AttachedProcess, message: Message) -> None:
+        if message["is"] == "described":
+            self._described.put_nowait([ImportedModule(**each) for each in message["modules"]])
+
+    def _handle_end(self, result: AttemptResult, is_logged: bool) -> None:
+        result = replace(result, reason=without_surrogates(result.reason))
+        asyncio.get_running_loop().call_soon(self._finish, result, is_logged)
+
+    def _finish(self, result: AttemptResult, is_logged: bool) -> None:
+        spec = self.running.pop(key := (result.run_id, result.token))
+        if not is_logged:
+            self._failures.add(spec, result, self._output(*key))
+        if key not in self._unforgotten:
+            self._attempts.forget(*key)
+        self._on_finished(result)
+        self._ended += 1
+        if self._ended % OUTPUT_PRUNE_EVERY == 0:
+            keep = frozenset(self._output(*each).name for each in self.running)
+            asyncio.get_running_loop().run_in_executor(None, self._prune, keep)
+
+    def _prune(self, keep: frozenset[str]) -> None:
+        with suppress(OSError):  # on Windows, a client may be reading a file; the next try removes it
+            prune(self._outputs, keep=keep, files_max=OUTPUT_FILES_MAX, bytes_max=self._config.output_bytes_max)
