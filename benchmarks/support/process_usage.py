@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from pathlib import Path
 
@@ -9,6 +10,12 @@ from pathlib import Path
 def cpu_s(pid: int) -> float:
     """Return the processor time of all threads of a process."""
     return time.clock_gettime(~pid << 3 | 2)  # the id that clock_getcpuclockid returns on Linux
+
+
+def ended_children_cpu_s(pid: int) -> float:
+    """Return the processor time of the children that a process has waited for."""
+    fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
 
 def memory_mib(pid: int, kind: str) -> float:

@@ -1,0 +1,142 @@
+"""Measures memory, processes and processor time of a FastAPI application with one job, beside APScheduler.
+
+    python -m benchmarks.applications.footprint            # about three minutes; needs pip install '.[bench]'
+
+Each trial starts Uvicorn with an empty data directory. The processor time is that of all its processes, until all workers
+have started and the job has run. Memory and processes are counted a few seconds later.
+"""
+
+from __future__ import annotations
+
+import argparse
+import ctypes
+import os
+import signal
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from benchmarks.support.cluster import BenchmarkFailed, free_peers, free_ports, temporary_folder
+from benchmarks.support.process_usage import cpu_s, ended_children_cpu_s, memory_mib, with_descendants
+from benchmarks.support.report import markdown_table
+
+#: Value of BENCHMARK_SCHEDULER -> its name in the table. The first one is the baseline.
+SCHEDULERS: Final = {
+    "apscheduler": "APScheduler",
+    "node": "`Node(in_process=True)`",
+    "contrib": "`peercron.contrib.apscheduler`",
+}
+APPLICATION: Final = "benchmarks.applications.fastapi_with_one_job:app"
+#: The targets: memory and processes beyond those of APScheduler, and the processor time with one worker.
+HOST_MIB, WORKER_MIB, PROCESSES, CPU_S = 65, 2, 2, 2.2
+#: Time from the first run until memory is read.
+SETTLE_S: Final = 3.0
+#: Timeout of the start and of the end, and the pause between two checks.
+PATIENCE_S, POLL_S = 120.0, 0.02
+PR_SET_CHILD_SUBREAPER: Final = 36
+
+
+class Footprint(NamedTuple):
+    pss_mib: float
+    processes: float
+    cpu_s: float
+
+
+def processes() -> list[int]:
+    """Return the ids of all processes of the application. Its orphans are children of this process."""
+    with suppress(OSError):  # a process has ended meanwhile
+        return with_descendants(os.getpid())[1:]
+    return processes()
+
+
+def wait_until(condition: Callable[[], object], subject: str) -> None:
+    until_s = time.monotonic() + PATIENCE_S
+    while not condition():
+        if time.monotonic() > until_s:
+            raise BenchmarkFailed(f"waited {PATIENCE_S:.0f} s for {subject}")
+        time.sleep(POLL_S)
+
+
+def reap() -> bool:
+    """Collect the children that have ended. Return True if none is left."""
+    try:
+        while os.waitpid(-1, os.WNOHANG)[0]:
+            pass
+    except ChildProcessError:
+        return True
+    return False
+
+
+def trial(scheduler: str, workers: int, folder: Path, *, details: bool) -> Footprint:
+    command = [sys.executable, "-m", "uvicorn", APPLICATION, "--workers", str(workers), "--port", str(free_ports(1)[0])]
+    command += ["--log-level", "warning", "--timeout-worker-healthcheck", str(round(PATIENCE_S))]
+    environ = {"BENCHMARK_SCHEDULER": scheduler, "BENCHMARK_FOLDER": str(folder), "BENCHMARK_PEERS": free_peers(1)[0]}
+    with (folder / "log").open("wb") as log:
+        server = subprocess.Popen(command, env=os.environ | environ, stdout=log, stderr=log)
+    try:
+        wait_until(lambda: (folder / "ran").exists() and len([*folder.glob("*.worker")]) == workers, "the first run")
+        used_s = {pid: cpu_s(pid) + ended_children_cpu_s(pid) for pid in processes()}
+        time.sleep(SETTLE_S)
+        pss_mib = {pid: memory_mib(pid, "Pss") for pid in processes() if command_of(pid)}
+        for pid in pss_mib if details else ():
+            print(f"  {pss_mib[pid]:5.1f} MiB {used_s.get(pid, 0):5.2f} s  {command_of(pid)[:80]}", flush=True)
+        return Footprint(sum(pss_mib.values()), len(pss_mib), sum(used_s.values()))
+    except BenchmarkFailed:
+        sys.stderr.write((folder / "log").read_text(encoding="utf-8"))
+        raise
+    finally:
+        for pid in processes():  # the node would wait 15 s for a new worker
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        server.wait()
+        wait_until(reap, "the end of the application")
+
+
+def command_of(pid: int) -> str:
+    """Return the arguments of a process, or "" for a zombie."""
+    return " ".join(Path(f"/proc/{pid}/cmdline").read_text(encoding="utf-8").split("\0")[1:])
+
+
+def median(trials: Sequence[Footprint]) -> Footprint:
+    return Footprint(*map(statistics.median, zip(*trials, strict=True)))
+
+
+def rows(workers: int, found: dict[str, Footprint]) -> list[list[str]]:
+    """Return a row for each scheduler, and one with the targets. A figure that misses its target says so."""
+    base = found["apscheduler"]
+    pss_mib, count = base.pss_mib + HOST_MIB + WORKER_MIB * workers, base.processes + PROCESSES
+    target = Footprint(pss_mib, count, CPU_S if workers == 1 else float("inf"))
+    named = {SCHEDULERS[scheduler]: each for scheduler, each in found.items()} | {"target": target}
+    return [[str(workers), name, *map(cell, each, target, (0, 0, 2))] for name, each in named.items()]
+
+
+def cell(value: float, target: float, digits: int) -> str:
+    return "" if value == float("inf") else f"{value:.{digits}f}{' **missed**' if value > target else ''}"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--trials", type=int, default=3, help="the table has the medians of this many trials")
+    parser.add_argument("--workers", type=int, nargs="+", default=[1, 4], help="numbers of Uvicorn's workers")
+    parser.add_argument("--details", action="store_true", help="print the figures of each process")
+    options = parser.parse_args()
+    if ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0):
+        raise BenchmarkFailed("cannot adopt the orphans of the application, so they would not be counted")
+    table = [["workers", "scheduler", "PSS, MiB", "processes", "CPU s to the first job"]]
+    for workers in options.workers:
+        found: dict[str, list[Footprint]] = {scheduler: [] for scheduler in SCHEDULERS}
+        for _ in range(options.trials):  # in turns, so that the load of the machine affects all alike
+            for scheduler, trials in found.items():
+                with temporary_folder() as folder:
+                    trials.append(trial(scheduler, workers, folder, details=options.details))
+        table += rows(workers, {scheduler: median(trials) for scheduler, trials in found.items()})
+    print(markdown_table(table))
+
+
+if __name__ == "__main__":
+    main()
