@@ -1,10 +1,10 @@
 """Counts how often each job runs if its application has four worker processes: with peercron, and with APScheduler.
 
-    python -m benchmarks.applications.duplicate_job_runs            # about five minutes; needs pip install '.[bench]'
+    python -m benchmarks.applications.duplicate_job_runs            # about ten minutes; needs pip install '.[bench]'
 
 FastAPI runs under Uvicorn, Django under Gunicorn. Each application has three jobs. While it runs, one worker is killed.
-Then SIGHUP makes the server replace all workers, as after an update of the code. Finally the server is stopped and
-started again.
+Then SIGHUP makes the server replace all workers, as after an update of the code. Finally the server is stopped, and
+started again when its node has ended.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from typing import Final
 
 from benchmarks.applications import recorded_job_runs
 from benchmarks.support.cluster import BenchmarkFailed, free_peers, free_ports, temporary_folder
+from peercron.client.node_directory import START_LOCK, is_locked
 
 WORKERS: Final = 4
 #: After the start and after each disturbance, each job must run for this many further slots.
@@ -62,6 +63,16 @@ def server(command: str) -> Iterator[subprocess.Popen[bytes]]:
     finally:
         process.terminate()
         process.wait(STOP_S)
+        wait_for_end_of_node()
+
+
+def wait_for_end_of_node() -> None:
+    """Wait until the node has ended, if there is one. It outlives the server for some seconds."""
+    until_s = time.time() + STOP_S
+    while is_locked(Path(os.environ["BENCHMARK_FOLDER"], "data", START_LOCK)):
+        if time.time() > until_s:
+            raise BenchmarkFailed(f"the node did not end within {STOP_S:.0f} s")
+        time.sleep(0.2)
 
 
 def wait_for_slots() -> None:
@@ -77,7 +88,7 @@ def wait_for_slots() -> None:
 def wait_for_late_runs() -> None:
     """Wait until the jobs have run for all missed slots, or until LATE_S seconds pass without such a run.
 
-    Slots are missed while the server restarts and after a node is lost.
+    Slots are missed while the server restarts.
     """
     missing, until_s = missing_slots(), time.time() + LATE_S
     while missing and time.time() < until_s:
@@ -133,7 +144,7 @@ def main() -> None:
                 continue
             own = folder / str(number)
             own.mkdir()
-            os.environ |= {"BENCHMARK_FOLDER": str(own), "BENCHMARK_PEERS": ",".join(free_peers())}
+            os.environ |= {"BENCHMARK_FOLDER": str(own), "BENCHMARK_PEERS": free_peers(1)[0]}
             os.environ["DJANGO_SETTINGS_MODULE"] = f"{DJANGO}.settings"
             for job, runs in run(command.format(port=free_ports(1)[0])).items():
                 print(f"{name:22} {job:14} {summary(job, runs)}", flush=True)

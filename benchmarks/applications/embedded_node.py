@@ -1,5 +1,5 @@
-"""Measures how busy an embedded node keeps the event loop of its application, and whether the cluster loses its leader
-when the leader's application blocks this loop.
+"""Measures how busy the host's node keeps the event loops of three attached processes, and whether the node goes on
+leading while all of them block their loops.
 
     python -m benchmarks.applications.embedded_node            # about two minutes
 """
@@ -48,10 +48,10 @@ class TimedSelector(selectors.DefaultSelector):
 
 
 async def run_application(selector: TimedSelector, peers: str, folder: Path, idle_s: float) -> None:
-    """Run a node in an idle event loop, and print how busy the node keeps the loop. Then wait for SIGTERM."""
+    """Attach to the node in an idle event loop, and print how busy the node keeps the loop. Then wait for SIGTERM."""
     stopping = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
-    async with peercron.Node(peers, data_dir=folder, enabled=True) as node:
+    async with peercron.Node(peers, in_process=True, data_dir=folder, enabled=True) as node:
         await node.ready(START_S)
         await asyncio.sleep(5)  # until the connections that `ready` has opened are idle
         selector.reset()
@@ -59,7 +59,6 @@ async def run_application(selector: TimedSelector, peers: str, folder: Path, idl
         await asyncio.sleep(idle_s)
         cpu_s, wall_s = time.thread_time() - began_cpu_s, time.monotonic() - began_s
         report = {
-            "address": node.address,
             "cpu_percent": 100 * cpu_s / wall_s,
             "longest_ms": 1_000 * selector.longest_s,
             "longest_cpu_ms": 1_000 * selector.longest_cpu_s,
@@ -83,7 +82,7 @@ def leader_and_term(cluster: Connection) -> tuple[str, int]:
 
 
 def measure(folder: Path, idle_s: float, blocked_s: float) -> None:
-    peers = free_peers(APPLICATIONS)
+    (peer,) = free_peers(1)
     command = [
         sys.executable,
         "-m",
@@ -93,29 +92,28 @@ def measure(folder: Path, idle_s: float, blocked_s: float) -> None:
         "--blocked",
         str(blocked_s),
     ]
-    command += ["--application", ",".join(peers), str(folder)]
+    command += ["--application", peer, str(folder)]
     with ExitStack() as stack:
         running = []
-        for _ in peers:
+        for _ in range(APPLICATIONS):
             application = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
             stack.callback(application.terminate)
             running.append(application)
-        reports = {}
         for application in running:
             assert application.stdout is not None
             report = json.loads(application.stdout.readline())
-            reports[report["address"]] = application
             print(
                 f"idle for {idle_s:g} s: the event loop used {report['cpu_percent']:.3f} % of a core; its longest turn"
                 f" took {report['longest_ms']:.2f} ms, including {report['longest_cpu_ms']:.2f} ms of processor time"
             )
-        cluster = Connection([f"http://127.0.0.1:{int(peer.rpartition(':')[2]) + 1_000}" for peer in peers], 5.0)
+        cluster = Connection([f"http://127.0.0.1:{int(peer.rpartition(':')[2]) + 1_000}"], 5.0)
         before = leader_and_term(cluster)
-        reports[before[0]].send_signal(signal.SIGUSR1)
+        for application in running:
+            application.send_signal(signal.SIGUSR1)
         time.sleep(blocked_s - 1)
         after = leader_and_term(cluster)
         print(
-            f"application of the leader blocked for {blocked_s:g} s: leader and term were {before} before,"
+            f"all processes blocked for {blocked_s:g} s: leader and term were {before} before,"
             f" and {after} one second before the end"
         )
 

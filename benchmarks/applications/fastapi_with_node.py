@@ -13,7 +13,7 @@ import peercron
 from benchmarks.applications.recorded_job_runs import record
 from peercron import PlainRunContext
 
-#: Options of a job that must run for every slot, even if all nodes are restarting or its previous run has not ended.
+#: Options of a job that must run for every slot, even if the server is restarting or its previous run has not ended.
 EVERY_SLOT: Final[dict[str, Any]] = {"misfire": {"policy": "all", "max": 100}, "overlap": "allow"}
 
 
@@ -34,8 +34,8 @@ def send_digests(ctx: PlainRunContext) -> None:
 
 @asynccontextmanager
 async def lifespan(_: Any) -> AsyncIterator[None]:
-    folder = os.environ["BENCHMARK_FOLDER"]
-    async with peercron.Node(os.environ["BENCHMARK_PEERS"], jobs=[expire_carts], data_dir=f"{folder}/data"):
+    peers, folder = os.environ["BENCHMARK_PEERS"], os.environ["BENCHMARK_FOLDER"]
+    async with peercron.Node(peers, jobs=[expire_carts], in_process=True, data_dir=f"{folder}/data"):
         yield
 
 

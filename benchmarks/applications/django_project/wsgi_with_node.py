@@ -1,4 +1,4 @@
-"""The WSGI application for Gunicorn. It starts a peercron node, which runs the jobs."""
+"""The WSGI application for Gunicorn. Its workers share a peercron node, and run the jobs."""
 
 from __future__ import annotations
 
@@ -12,5 +12,6 @@ application = get_wsgi_application()
 peercron.start_in_thread(
     os.environ["BENCHMARK_PEERS"],
     jobs=["benchmarks.applications.django_project.jobs"],
+    in_process=True,
     data_dir=f"{os.environ['BENCHMARK_FOLDER']}/data",
 )
