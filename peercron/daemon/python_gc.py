@@ -18,6 +18,8 @@ from peercron.clock import thread_seconds
 #: Arguments of `gc.set_threshold`. They limit a collection of the younger generations to a few milliseconds, and a
 #: full collection to about 60,000 new objects.
 THRESHOLDS: Final = (5_000, 4, 1)
+#: The same while a node imports its modules.
+IMPORT_THRESHOLDS: Final = (10_000, 1_000, 1_000)
 #: If a full collection takes longer than this, it has scanned many long-lived objects, so they are frozen afterwards.
 SLOW_S: Final = 0.004
 
@@ -31,6 +33,17 @@ def gc_paused() -> Iterator[None]:
     finally:
         gc.freeze()
         gc.enable()
+
+
+@contextmanager
+def few_collections() -> Iterator[None]:
+    """Collect only young objects while modules are imported. Unlike `gc_paused`, this still frees most garbage."""
+    before = gc.get_threshold()
+    gc.set_threshold(*IMPORT_THRESHOLDS)
+    try:
+        yield
+    finally:
+        gc.set_threshold(*before)
 
 
 class GcTuning:

@@ -21,6 +21,7 @@ from peercron.daemon.host_node import placement
 from peercron.daemon.host_node.connections import Connections
 from peercron.daemon.host_node.forwarded_log import forward_log
 from peercron.daemon.host_node.other_members import Claims, OtherMembers, has_ended, is_in_use, old_members
+from peercron.daemon.python_gc import few_collections
 from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.embedded.node_spec import NodeSpec
 from peercron.embedded.peers import HTTP_OFFSET
@@ -256,9 +257,25 @@ class HostNode:
 
 def _import_node(settings: Settings) -> None:
     """Import the modules of a node. Raises ConfigError if the file of --seed is invalid."""
-    import_module("peercron.daemon.run")
+    with few_collections():
+        _import_raft_library()
+        import_module("peercron.daemon.run")
     if settings.seed is not None:
         import_module("peercron.jobspec.commands").seed_command(settings.seed)
+
+
+def _import_raft_library() -> None:
+    """Import pysyncobj without `cryptography`, which it loads for a feature that peercron does not use.
+
+    Many applications have that package installed, and it would cost their node several MiB.
+    """
+    if "cryptography" in sys.modules:
+        return
+    sys.modules["cryptography"] = None  # type: ignore[assignment] # the import then raises ImportError
+    try:
+        import_module("pysyncobj")
+    finally:
+        del sys.modules["cryptography"]
 
 
 def _urls(scheme: str, peers: Sequence[str]) -> tuple[str, ...]:
