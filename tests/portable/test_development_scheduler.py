@@ -178,6 +178,17 @@ def test_stored_jobs_of_apscheduler_run(tmp_path):
         first.wait_for("tick\n", times=2)
 
 
+def test_a_second_scheduler_of_apscheduler_goes_on_when_the_first_is_killed(tmp_path):
+    write(tmp_path, {"clock.py": STORED.replace('jobstores={"default": ClusterJobStore()}', "")})
+    with started("win32", tmp_path, "clock.py", libraries="tzlocal") as first:
+        first.wait_for("tick\n")
+        with started("win32", tmp_path, "clock.py", libraries="tzlocal") as second:
+            second.wait_for("stored ['tick']")
+            first.process.kill()
+            second.wait_for("takes over with an empty state")
+            second.wait_for("tick\n", times=second.output.count("tick\n") + 2)
+
+
 def test_the_adapter_of_release_0_3_runs_its_jobs(tmp_path):
     write(tmp_path, {"clock.py": OLD})
     with started("win32", tmp_path, "clock.py") as program:

@@ -8,13 +8,14 @@ both_systems = pytest.mark.parametrize("platform", ["darwin", "win32"])
 
 #: Runs each job that the program has declared, because most schedules of the examples are hours away.
 RUN_JOBS = """
-import time
+import os, time
 import peercron
 
 def run_jobs():
+    assert os.path.isdir("peercron-data"), "the program has started no scheduler"
     with peercron.SyncClient() as client:
         for _ in range(600):
-            if jobs := [job for job in client.jobs.list() if "cron" in job or "every" in job]:
+            if jobs := [job for job in client.jobs.list() if "in_words" in job]:
                 break
             time.sleep(0.05)
         for job in jobs:
@@ -26,7 +27,7 @@ def run_jobs():
             print(job["name"], state)
 """
 SERVE = """
-import asyncio, sys, importlib
+import asyncio, importlib, sys
 import httpx
 from run_jobs import run_jobs
 
@@ -39,11 +40,7 @@ async def main(app):
                     print("POST", route.path, response.status_code)
         await asyncio.to_thread(run_jobs)
 
-module = importlib.import_module(sys.argv[1])
-if hasattr(module, "app"):
-    asyncio.run(main(module.app))
-else:
-    run_jobs()
+asyncio.run(main(importlib.import_module(sys.argv[1]).app))
 """
 SETTINGS = """
 SECRET_KEY, USE_TZ = "for the test", True
@@ -97,14 +94,24 @@ def test_the_example_for_users_of_celery_gets_its_results(platform, tmp_path):
 
 @pytest.mark.slow
 @both_systems
-@pytest.mark.parametrize("page", ["python.md", "fastapi.md"])
-def test_the_jobs_of_an_application_run(page, platform, tmp_path):
-    name, code = examples(page)[0]
+def test_the_failure_of_the_first_python_job_is_logged_with_its_traceback(platform, tmp_path):
+    name, code = examples("python.md")[0]
+    write(tmp_path, {name: code})
+    with started(platform, tmp_path, name) as program:
+        program.wait_for("in check_stock\n    raise RuntimeError")
+    assert program.output.count(WARNING) == 1
+    assert "job check-stock failed" in program.output
+
+
+@pytest.mark.slow
+@both_systems
+def test_a_fastapi_application_runs_a_call_and_logs_a_failure(platform, tmp_path):
+    name, code = examples("fastapi.md")[0]
     write(tmp_path, {name: code, "run_jobs.py": RUN_JOBS, "serve.py": SERVE})
     output = run(platform, tmp_path, "serve.py", name.removesuffix(".py"), libraries="fastapi httpx anyio")
-    check(output)
-    assert " succeeded" in output
-    assert all(line.endswith(" 200") for line in output.splitlines() if line.startswith("POST"))
+    assert output.count(WARNING) == 1
+    for text in ("POST /orders/{order} 200", "receipts for order 17", "in refresh_prices\n    raise RuntimeError"):
+        assert text in output
 
 
 @pytest.mark.slow
