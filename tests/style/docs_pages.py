@@ -35,8 +35,12 @@ class CodeBlock:
 
 
 def code_blocks(page: str, language: str = "") -> list[CodeBlock]:
-    """Return the blocks of a page in their order: all blocks, or only those in one language."""
-    blocks = [CodeBlock(found[1], found[3], bool(found[2])) for found in _FENCED.finditer(PAGES[page])]
+    """Return the blocks of a page in their order: all blocks, or only those in one language.
+
+    `page` is a key of PAGES, or the path of another Markdown file in the project.
+    """
+    text = PAGES.get(page) or (ROOT / page).read_text(encoding="utf-8")
+    blocks = [CodeBlock(found[1], found[3], bool(found[2])) for found in _FENCED.finditer(text)]
     return [block for block in blocks if language in ("", block.language)]
 
 
