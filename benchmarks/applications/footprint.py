@@ -2,8 +2,8 @@
 
     python -m benchmarks.applications.footprint            # about three minutes; needs pip install '.[bench]'
 
-Each trial starts Uvicorn with an empty data directory. The processor time is that of all its processes, until all workers
-have started and the job has run. Memory and processes are counted a few seconds later.
+Each trial starts Uvicorn with an empty data directory. The processor time is that of all its processes, until all
+workers have started and the job has run. Memory and processes are counted a few seconds later.
 """
 
 from __future__ import annotations
