@@ -84,14 +84,14 @@ def test_clients_use_tls_if_the_nodes_do(
 
 @pytest.mark.parametrize(
     ("platform", "advice"),
-    [("darwin", "this is macOS: run the program in a container"), ("win32", "in WSL 2 or a container")],
+    [("darwin", "this is macOS: run it in a container"), ("win32", "in WSL 2 or a container")],
 )
-async def test_other_systems_get_advice(
+async def test_other_systems_refuse_peers_with_advice(
     platform: str, advice: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr("sys.platform", platform)
     with pytest.raises(ConfigError, match=advice) as caught:
-        async with peercron.Node(data_dir=tmp_path, enabled=True):
+        async with peercron.Node(beside(REFUSING, -HTTP_OFFSET), data_dir=tmp_path, enabled=True):
             pass
     assert "PEERCRON_EMBEDDED=0" in str(caught.value)
     async with peercron.Node(data_dir=tmp_path, enabled=False) as node:
