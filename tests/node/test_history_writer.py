@@ -269,7 +269,7 @@ async def test_the_last_free_space_on_the_disk_is_left_for_the_log(
 ) -> None:
     await member.rows()
     with monkeypatch.context() as nearly_full:
-        values = SimpleNamespace(f_frsize=4_096, f_bavail=10_000, f_blocks=10_000_000, f_files=0)
+        values = SimpleNamespace(f_frsize=4_096, f_bavail=10_000, f_blocks=10_000_000, f_bfree=0, f_files=0)
         nearly_full.setattr(os, "statvfs", lambda _: values)
         member.run(1)
         await until(lambda: member.history.problem)
@@ -284,7 +284,7 @@ async def test_the_last_free_space_on_the_disk_is_left_for_the_log(
 def test_the_history_needs_some_free_space(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, disk_bytes: int, free_bytes_min: int
 ) -> None:
-    disk = SimpleNamespace(f_frsize=1, f_blocks=disk_bytes, f_bavail=free_bytes_min, f_files=0)
+    disk = SimpleNamespace(f_frsize=1, f_blocks=disk_bytes, f_bavail=free_bytes_min, f_bfree=0, f_files=0)
     monkeypatch.setattr(os, "statvfs", lambda _: disk)
     history._check_room(tmp_path)
     disk.f_bavail -= 1
@@ -433,7 +433,7 @@ async def test_rows_from_another_node_fill_a_part_of_a_gap(member: Member, monke
     (gap,) = await member.gaps()
     left = [Gap(gap.from_ms, gap.from_ms + 5)]
     with monkeypatch.context() as full:
-        values = SimpleNamespace(f_frsize=4_096, f_bavail=10_000, f_blocks=10_000_000, f_files=0)
+        values = SimpleNamespace(f_frsize=4_096, f_bavail=10_000, f_blocks=10_000_000, f_bfree=0, f_files=0)
         full.setattr(os, "statvfs", lambda _: values)
         with pytest.raises(OSError, match="no room for the history"):
             await member.history.add_copies([row(NOW)], gap, left)

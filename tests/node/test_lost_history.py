@@ -117,7 +117,9 @@ async def test_only_the_last_damaged_file_is_kept_and_only_while_there_is_room(
     assert [path.read_bytes()[:6] for path in file.path.parent.glob("*.damaged*.db")] == [b"second"]
 
     def disk(_: Path) -> SimpleNamespace:
-        return SimpleNamespace(f_frsize=1, f_blocks=1 << 40, f_bavail=FREE_BYTES_MIN - aside.exists(), f_files=0)
+        return SimpleNamespace(
+            f_frsize=1, f_blocks=1 << 40, f_bavail=FREE_BYTES_MIN - aside.exists(), f_bfree=0, f_files=0
+        )
 
     monkeypatch.setattr(os, "statvfs", disk)
     member.run(3)
