@@ -29,7 +29,6 @@ def run_jobs():
 SERVE = """
 import asyncio, importlib, sys
 import httpx
-from run_jobs import run_jobs
 
 async def main(app):
     async with app.router.lifespan_context(app):
@@ -38,7 +37,7 @@ async def main(app):
                 if "POST" in route.methods:
                     response = await http.post(route.path.format(**dict.fromkeys(route.param_convertors, 17)))
                     print("POST", route.path, response.status_code)
-        await asyncio.to_thread(run_jobs)
+        await asyncio.sleep(600)
 
 asyncio.run(main(importlib.import_module(sys.argv[1]).app))
 """
@@ -107,11 +106,11 @@ def test_the_failure_of_the_first_python_job_is_logged_with_its_traceback(platfo
 @both_systems
 def test_a_fastapi_application_runs_a_call_and_logs_a_failure(platform, tmp_path):
     name, code = examples("fastapi.md")[0]
-    write(tmp_path, {name: code, "run_jobs.py": RUN_JOBS, "serve.py": SERVE})
-    output = run(platform, tmp_path, "serve.py", name.removesuffix(".py"), libraries="fastapi httpx anyio")
-    assert output.count(WARNING) == 1
-    for text in ("POST /orders/{order} 200", "receipts for order 17", "in refresh_prices\n    raise RuntimeError"):
-        assert text in output
+    write(tmp_path, {name: code, "serve.py": SERVE})
+    with started(platform, tmp_path, "serve.py", name.removesuffix(".py"), libraries="fastapi httpx anyio") as program:
+        for text in ("POST /orders/{order} 200", "receipts for order 17", "in refresh_prices\n    raise RuntimeError"):
+            program.wait_for(text)
+    assert program.output.count(WARNING) == 1
 
 
 @pytest.mark.slow
