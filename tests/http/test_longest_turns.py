@@ -19,11 +19,13 @@ from typing import Any
 
 import pytest
 
-from peercron.api.credentials import run_credential
+from peercron.api.credentials import digest_of, fresh_token, run_credential
 from peercron.background.problem_watcher import ProblemWatcher
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.snapshot_restore import AdoptSnapshot
+from peercron.core.commands.tokens import CreateToken
 from peercron.core.limits import JOBS_PER_FILE_MAX, LEDGER_KEPT_PER_JOB
+from peercron.core.model.tokens import Scope
 from peercron.core.queries.history_rows import known_rows
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.http.routes.metrics import METRICS_REGISTRY
@@ -270,6 +272,11 @@ async def use_workers(walk: Walk, count: int) -> None:
         DELETE /v1/workers/web-0001
     """)
     await walk.ask("POST /v1/workers:remove-offline", {"group": "web"})
+    admin, token = fresh_token(), fresh_token()
+    await walk.site.node.do(CreateToken("walk", digest_of(admin), (Scope.ADMIN,)))
+    await walk.site.node.do(CreateToken("app", digest_of(token), (Scope.WORKER,), 0, "web", "default"))
+    body = {"module": "app", "jobs": [{"name": "of-app", "class": "app:Job", "every": "1h"}]}
+    await walk.ask("POST /v1/workers:import", body, Authorization=f"Bearer {token}")
 
 
 async def administer(walk: Walk) -> None:
