@@ -15,7 +15,7 @@ def run_jobs():
     assert os.path.isdir("peercron-data"), "the program has started no scheduler"
     with peercron.SyncClient() as client:
         for _ in range(600):
-            if jobs := [job for job in client.jobs.list() if "in_words" in job]:
+            if jobs := [job for job in client.jobs.list() if "schedule" in job]:
                 break
             time.sleep(0.05)
         for job in jobs:
