@@ -9,6 +9,8 @@ from __future__ import annotations
 import math
 import mmap
 import struct
+import sys
+import time
 from typing import NamedTuple
 
 from peercron.clock import LeaseClock, SystemClock
@@ -25,7 +27,8 @@ def now() -> float:
 
 def from_monotonic(instant: float) -> float:
     """Convert an instant of CLOCK_MONOTONIC to the clock of `now`."""
-    return instant + now() - SystemClock().monotonic()
+    monotonic_s = time.clock_gettime(time.CLOCK_MONOTONIC) if sys.platform == "linux" else SystemClock().monotonic()
+    return instant + now() - monotonic_s
 
 
 class Deadlines(NamedTuple):

@@ -569,7 +569,7 @@ class Shepherd:
         result, dropped = self._result_files.take() if self._result_files and not self._worker else self._worker_result
         return {
             "result": result,
-            "raised": self._raised,
+            **({"raised": self._raised} if self._raised else {}),
             "result_dropped": self._as_reason(dropped),
             "cpu_ms": self._usage.cpu_ms,
             "peak_bytes": self._usage.peak_bytes,
