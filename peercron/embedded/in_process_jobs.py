@@ -22,6 +22,7 @@ from peercron.execution import reasons
 from peercron.execution.attached.declarations import Declaration
 from peercron.execution.attached.records import lock_record
 from peercron.execution.class_work import result_of
+from peercron.execution.constants import REASON_CHARS_MAX
 from peercron.execution.output import Output
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.text.exception_json import exception_json
@@ -289,7 +290,9 @@ class ApplicationJobs:
 
     def _end(self, attempt: _Attempt, outcome: str, reason: str, **facts: object) -> None:
         tail, error = attempt.finish_output()
-        reason = reasons.with_warning(attempt.mask.text(reason), f"output lost: {error}" if error else "")
+        # The node closes a connection with too long a message, and would get the same one on each new connection.
+        reason = attempt.mask.text(reason)[:REASON_CHARS_MAX]
+        reason = reasons.with_warning(reason, f"output lost: {error}" if error else "")
         ended = {"outcome": outcome, "reason": reason, "output_tail": tail, "finished_ms": SystemClock().wall_ms()}
         self._report(attempt, {"is": "ended", **ended, **facts})
         self._drop_if_done(attempt)

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import logging
+import os
 import sys
 import threading
 from collections.abc import Callable
@@ -74,7 +75,7 @@ class JobRun:
         success_codes: tuple[int, ...],
     ) -> None:
         self._context, self._write, self._success_codes = context, write, success_codes
-        self._has_begun = False
+        self._has_begun, self._pid = False, os.getpid()
         #: Why the attempt was cancelled, if that is a failure.
         self._failure = ""
         self._thread: Future[Any] | None = None
@@ -105,12 +106,28 @@ class JobRun:
         except GeneratorExit:  # the event loop has closed
             raise
         except BaseException as error:
+            self._exit_if_forked(error)
             if isinstance(error, KeyboardInterrupt):  # it is meant for the application
                 raise
             return self._ending_after(error)
+        self._exit_if_forked(None)
         if self._failure:
             self._log_failure(self._failure, None)
         return Ending(returned, was_cancelled=is_cancelled(), is_logged=bool(self._failure))
+
+    def _exit_if_forked(self, error: BaseException | None) -> None:
+        """End a child that the job has forked. In the event loop, it would be a second copy of the application."""
+        if os.getpid() == self._pid:
+            return
+        status = 0 if error is None else 1
+        with suppress(Exception):  # the streams may be closed
+            if isinstance(error, SystemExit) and (error.code is None or isinstance(error.code, int)):
+                status = (error.code or 0) & 0xFF
+            elif error is not None:
+                sys.stderr.write(format_traceback(error))
+            sys.stdout.flush()
+            sys.stderr.flush()
+        os._exit(status)
 
     def _ending_after(self, error: BaseException) -> Ending:
         was_cancelled = self._context.cancelled.is_set()
@@ -149,8 +166,10 @@ class JobRun:
                 finally:
                     _close_django_connections()
             except BaseException as error:  # noqa: BLE001 - the task of the run raises it again
+                self._exit_if_forked(error)
                 outcome.set_exception(error)
             else:
+                self._exit_if_forked(returned if isinstance(returned, SystemExit) else None)
                 outcome.set_result(returned)
 
         name = f"peercron {self._context.job}"

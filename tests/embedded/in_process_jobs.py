@@ -28,6 +28,11 @@ async def fails() -> None:
 
 
 @peercron.job(in_process=True)
+async def fails_at_length() -> None:
+    raise ValueError("x" * 100_000)
+
+
+@peercron.job(in_process=True)
 async def exits() -> None:
     sys.exit(3)
 

@@ -161,6 +161,43 @@ async def test_a_failure_is_logged_once_with_its_exception(host, caplog, name, r
     assert (record.levelname, record.exc_info[2].tb_frame.f_code.co_name) == ("ERROR", name)
 
 
+async def test_the_end_of_an_attempt_fits_into_a_message_however_long_its_exception_is(host):
+    await host.attach()
+    messages = []
+    host.processes.on_message.append(lambda _, message: messages.append(message))
+    result = await host.result(host.call("fails_at_length"))
+    assert result.reason.startswith("ValueError: xxx")
+    assert len(json.dumps(messages)) < 50_000
+
+
+FORKS = """
+import asyncio, os, sys, peercron
+from peercron.embedded.job_runs import JobRunner
+from unittest.mock import Mock
+
+class Forks(peercron.Job):
+    async def run(self, ctx):
+        if child := os.fork():
+            return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+        {ending}
+
+async def main():
+    context = Mock(job="default/forks", cancelled=asyncio.Event())
+    print("the application has", (await JobRunner().start(Forks, context, len).task).returned)
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize(("ending", "status"), [("sys.exit(3)", 3), ("return", 0), ("raise ValueError", 1)])
+@pytest.mark.slow
+def test_a_forked_child_of_a_job_ends_with_the_job_and_is_no_copy_of_the_application(ending, status):
+    command = [sys.executable, "-c", FORKS.format(ending=ending)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
+    assert done.stdout == f"the application has {status}\n"
+    assert ("ValueError" in done.stderr) == (status == 1)
+
+
 async def test_exit_codes_mean_the_same_as_in_a_process_of_its_own(host):
     await host.attach()
     assert (await host.result(host.call("exits_without_error"))).outcome is AttemptState.SUCCEEDED
