@@ -78,7 +78,10 @@ class Call(int, Generic[R]):
     def _value(self, view: CallView) -> R:
         name, status, error = f"call {self} of {self._queue.removeprefix('default/')}", view["status"], view["error"]
         if status in PENDING:
-            raise TimeoutError(f"{name} is still {status}" + (f"; its last attempt failed: {error}" if error else ""))
+            why = f"; its last attempt failed: {error}" if error else ""
+            if not error and status == "queued":
+                why = "; unless it is delayed or others are before it, check that a process has its job in Node(jobs=…)"
+            raise TimeoutError(f"{name} is still {status}{why}")
         if status == "failed":
             raise CallFailed(f"{name} has failed: {error}", view["exception"], view["traceback"])
         if status == "expired":

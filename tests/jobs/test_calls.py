@@ -107,6 +107,11 @@ def test_the_result_has_the_annotated_type_and_expires():
             call.result_sync()
 
 
+def test_a_call_that_never_starts_names_the_likely_causes():
+    with LocalCluster(broken), pytest.raises(TimeoutError, match=r"is still queued; .* in Node\(jobs="):
+        broken.using(delay="1h").enqueue_sync(4).result_sync(timeout="1s")
+
+
 def test_result_waits_for_the_retries_and_raises_the_failure():
     with LocalCluster(broken):
         call = broken.enqueue_sync(4)
