@@ -10,7 +10,7 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
 from peercron.api.credentials import root_credential
@@ -77,6 +77,8 @@ class Application:
         self.has_failed = False
         #: Starts the node without attaching to it. It is set in the master process of a server.
         self.start_node: Callable[[], object] | None = None
+        #: The arguments with which a further `Node` shares the node of this one.
+        self.arguments: dict[str, Any] = {}
 
     def locate(self) -> Location:
         directory = _directory()
@@ -117,6 +119,11 @@ _current: Application | None = None
 def set_application(application: Application) -> None:
     global _current  # noqa: PLW0603 - `enqueue` and `Client` get no handle of the node
     _current = application
+
+
+def arguments_of_own_node() -> dict[str, Any]:
+    """Return `Application.arguments` of this program's newest `Node`, or {} if it has none."""
+    return dict(_current.arguments) if _current is not None else {}
 
 
 def find_application() -> Application | None:

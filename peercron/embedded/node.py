@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import sys
 from collections.abc import Iterable, Sequence
@@ -37,6 +38,11 @@ JOBS_END_S: Final = 5.0
 STOP_S: Final = 40.0
 #: Pause between two checks whether the cluster has a leader, and the timeout of one check.
 POLL_S, STATUS_S = 0.1, 2.0
+
+log = logging.getLogger(__name__)
+
+#: Each attached `Node` -> its process, its data directory, and the digest of the node that it asks for.
+_attached: dict[Node, tuple[int, Path, str]] = {}
 
 
 class Node:
@@ -106,6 +112,8 @@ class Node:
             is_switched_off=enabled is False or os.environ.get(VARIABLE) == "0",
         )
         set_application(self._application)
+        self._application.arguments.update(peers=peers, role=role, expect=expect, leave=leave, options=list(options))
+        self._application.arguments.update(recover_after=recover_after, data_dir=self._application.folder)
         #: The addresses at which the nodes reach each other. Without the argument `peers`, that of this host's node.
         self.peers: tuple[str, ...] = read.addresses
         #: HTTP addresses of the cluster.
@@ -176,6 +184,7 @@ class Node:
         name, runs_all = module_name("__main__") if has_name else "", not is_linux()
         jobs = ApplicationJobs(self._modules, main=name, in_process=self._in_process or runs_all, runs_all=runs_all)
         attachment = self._attachment(jobs)
+        self._compare_with_other_nodes(undo)
         await jobs.start()
         # These run in reverse order. The client releases its locks while the node still answers.
         undo.push_async_callback(attachment.close)
@@ -195,6 +204,17 @@ class Node:
         from peercron.embedded.development.attachment import DevelopmentAttachment
 
         return DevelopmentAttachment(self._application, jobs, self._on_node)
+
+    def _compare_with_other_nodes(self, undo: AsyncExitStack) -> None:
+        asked = (os.getpid(), self._application.folder, self._spec()["identity"]["digest"])
+        if any(other[0] == asked[0] and other != asked for other in list(_attached.values())):
+            log.warning(
+                "this process has another Node with other arguments, and all calls now go to the cluster in %s: give "
+                "both the same, or create the Node before a scheduler starts, so that the scheduler shares it",
+                self._application.folder,
+            )
+        _attached[self] = asked
+        undo.callback(_attached.pop, self)
 
     async def _close_client(self) -> None:
         if self._client is not None:

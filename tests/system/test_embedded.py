@@ -15,7 +15,7 @@ import pytest
 
 from peercron.client import Connection
 from peercron.client.node_directory import read_record
-from tests.system.applications import PATIENCE_S, App, free_addresses, until
+from tests.system.applications import PATIENCE_S, ROOT, App, free_addresses, until
 
 pytestmark = [pytest.mark.xdist_group("nodes"), pytest.mark.timeout(300)]
 STOP_S = 40.0
@@ -209,3 +209,53 @@ def test_a_program_of_apscheduler_runs_on_the_cluster_until_ctrl_c(tmp_path: Pat
     finally:
         program.kill()
         program.communicate()
+
+
+@pytest.mark.slow
+def test_a_probe_gets_the_environment_of_the_newest_process(app) -> None:
+    old = app.attached(GONE="old")
+    seen = app.folder / "seen"
+    check = f'echo "$APP_NAME ${{GONE:-unset}}" >> {seen}'
+    probe = f"every = '1s'\nchecks = [{{ name = 'seen', service = {{ command = {['sh', '-c', check]} }} }}]"
+    jobs = f"version = 1\n[[jobs]]\nname = 'watch'\nshell = 'true'\n{probe}\n"
+    (app.folder / "jobs.toml").write_text(jobs, encoding="utf-8")
+    app.wait_for_slots(1)
+    apply = (sys.executable, "-m", "peercron", "apply", "-f", str(app.folder / "jobs.toml"))
+    assert app.start(*apply, PEERCRON_ADDR=app.reports[old.pid]["urls"][0]).wait(PATIENCE_S) == 0
+    until(lambda: seen.exists() and "shop old" in seen.read_text(encoding="utf-8"), "a check")
+    new = app.attached(APP_NAME="new")
+    stop(old)
+    count = len(seen.read_text(encoding="utf-8").splitlines())
+    until(lambda: len(seen.read_text(encoding="utf-8").splitlines()) >= count + 2, "further checks")
+    assert seen.read_text(encoding="utf-8").splitlines()[-1] == "new unset"
+    stop(new)
+
+
+WITH_SCHEDULER = """
+import sys, peercron
+from peercron.contrib.apscheduler import BackgroundScheduler
+from tests.system.embedded_app import arguments, note
+
+node, scheduler = peercron.start_in_thread(**arguments()), BackgroundScheduler()
+node.ready(60)
+scheduler.start()
+note.enqueue_sync("beside a scheduler").result_sync(timeout="20s")
+"""
+
+
+@pytest.mark.slow
+def test_a_scheduler_shares_the_node_that_its_program_has(app, tmp_path) -> None:
+    environ = {"PYTHONPATH": str(ROOT), "APP_OPTIONS": "--log-level warning"}
+    assert app.start(sys.executable, "-c", WITH_SCHEDULER, cwd=tmp_path, **environ).wait(PATIENCE_S) == 0
+    assert app.calls == ["beside a scheduler in shop"]
+    assert not (tmp_path / "peercron-data").exists()
+    assert "node_replaced" not in app.log
+    assert "another Node" not in app.log
+
+
+@pytest.mark.slow
+def test_a_second_node_with_other_arguments_is_a_warning(app) -> None:
+    program = "import peercron; from tests.system.embedded_app import arguments as a; peercron.start_in_thread(**a())"
+    program += "; peercron.start_in_thread(**a() | {'options': ['--log-level', 'error']}).ready(60)"
+    assert app.start(sys.executable, "-c", program).wait(PATIENCE_S) == 0
+    assert app.log.count("this process has another Node with other arguments") == 1

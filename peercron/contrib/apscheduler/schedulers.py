@@ -14,6 +14,7 @@ from apscheduler.events import EVENT_SCHEDULER_SHUTDOWN
 from apscheduler.jobstores.memory import MemoryJobStore
 from apscheduler.schedulers import asyncio, background, base, blocking
 
+from peercron.client.application import arguments_of_own_node
 from peercron.clock import SystemClock
 from peercron.contrib.apscheduler import runs
 from peercron.contrib.apscheduler.claimer import CLOSE_S, Claimer
@@ -49,7 +50,7 @@ class Clustered(base.BaseScheduler):
 
     Args:
         node: arguments of `peercron.Node`, such as {"peers": "a:7400,b:7400,c:7400"}. False: start no node, and use the
-            cluster at PEERCRON_ADDR.
+            cluster at PEERCRON_ADDR. Default: those of the `Node` that the program has created before `start`, if any.
         namespace: the namespace of the jobs. Programs with different jobs need different namespaces.
         notify: the channels that get the alerts of the jobs.
     """
@@ -83,7 +84,8 @@ class Clustered(base.BaseScheduler):
         """Start the scheduler and the node of this host. The master of Gunicorn or uWSGI leaves this to its workers."""
         if self.running:
             super().start(paused)  # raises
-        node = None if self._node_arguments is False else start_in_thread(**(self._node_arguments or {}))
+        arguments = self._node_arguments
+        node = None if arguments is False else start_in_thread(**(arguments or arguments_of_own_node()))
         if node is not None and not node.enabled:
             level = logging.WARNING if os.environ.get("PEERCRON_ADDR") else logging.INFO
             log.log(level, "this process has no node, so it runs all jobs itself; node=False uses another cluster")

@@ -19,6 +19,7 @@ from peercron.client.node_directory import NodeRecord, read_record, write_record
 from peercron.config.settings import Settings, load
 from peercron.daemon.host_node import placement
 from peercron.daemon.host_node.connections import Connections
+from peercron.daemon.host_node.environment import follow_environment
 from peercron.daemon.host_node.forwarded_log import forward_log
 from peercron.daemon.host_node.other_members import Claims, OtherMembers, has_ended, is_in_use, old_members
 from peercron.daemon.python_gc import few_collections
@@ -77,6 +78,7 @@ class HostNode:
         self._folder, self._spec, self._received, self._read_options = folder, spec, received, read_options
         self._attached = AttachedProcesses()
         self._connections = Connections(spec, received, self._attached)
+        follow_environment(self._attached)
         self._claims, self._ports = Claims(), placement.Ports()
         self._others = OtherMembers(lambda line: log.warning("other_member", extra={"line": line}))
         #: The addresses of `peers` that belong to this host, and the node's own directory.

@@ -16,6 +16,7 @@ from peercron.client.blocking_connection import Connection
 from peercron.client.node_directory import NodeRecord, write_record
 from peercron.config.worker_settings import WorkerSettings, load_worker
 from peercron.daemon.host_node.connections import Connections
+from peercron.daemon.host_node.environment import follow_environment
 from peercron.daemon.host_node.forwarded_log import forward_log
 from peercron.daemon.run_worker import run_until_stopped
 from peercron.daemon.signals import SignalHandlers, Signals
@@ -40,6 +41,7 @@ class HostWorker:
     def __init__(self, folder: Path, spec: NodeSpec, received: Signals, flags: dict[str, Any]) -> None:
         self._folder, self._received, self._attached = folder, received, AttachedProcesses()
         self._connections = Connections(spec, received, self._attached)
+        follow_environment(self._attached)
         own = {"ephemeral": spec["leaves"], "data_dir": str(folder / "worker"), "import_env": ("*",)}
         is_loud = flags["log_level"] or os.environ.get("PEERCRON_LOG_LEVEL")
         flags = flags | own | ({} if is_loud else {"log_level": "warning"})
