@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -72,6 +74,36 @@ async def test_each_view_shows_its_data_fits_the_screen_and_is_accessible(tmp_pa
             await keeps_large_numbers_and_namespaces(page)
             await sends_a_test_message_only_once(page)
             assert page.wrong == []
+
+
+@pytest.mark.slow
+async def test_the_jobs_of_an_application_have_no_buttons_that_start_runs(tmp_path: Path) -> None:
+    program = (
+        "from peercron.contrib.apscheduler import BlockingScheduler\n"
+        "scheduler = BlockingScheduler(node=False)\n"
+        "scheduler.add_job(lambda: 1 / 0, 'interval', seconds=2, id='divide')\n"
+        "scheduler.start()\n"
+    )
+    with cluster_in(tmp_path) as cluster:
+        address = f"http://{cluster.nodes[0].host}:{cluster.nodes[0].http_port}"
+        environment = {**os.environ, "PEERCRON_ADDR": address, "PEERCRON_EMBEDDED": "1"}
+        application = await asyncio.create_subprocess_exec(sys.executable, "-c", program, env=environment)
+        try:
+            async with browser(tmp_path / "browser") as page:
+                await page.open(address)
+                await page.says("#main .problems", "ZeroDivisionError", 30)
+                links = await page.look("[...document.querySelectorAll('.problems a')].map((link) => link.hash)")
+                for n, (link, text) in enumerate(zip(("#/", *links), ("Pause", "took", "Attempt"), strict=True)):
+                    await page.look(f"location.hash = {json.dumps(link)}")
+                    await page.wait(f"new RegExp({text!r}, 'i').test(document.querySelector('#main').innerText)")
+                    if PICTURES:
+                        (Path(PICTURES) / f"application-{n}.png").write_bytes(await page.picture(1280, 800))
+                    buttons = await page.look("[...document.querySelectorAll('#main button')].map((b) => b.innerText)")
+                    assert not {"Run", "Run again", "Cancel"} & set(buttons)
+                assert page.wrong == []
+        finally:
+            application.kill()
+            await application.wait()
 
 
 async def refreshes_soon_after_a_slow_refresh(page: Page) -> None:

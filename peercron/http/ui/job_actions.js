@@ -20,7 +20,7 @@ export function actions(ui, job) {
   const [name, path, of] = [quoted(short(job.key)), `/v1/jobs/${part(job.key)}`, `: ${short(job.key)}`];
   const action = (verb, done) => [`peercron job ${verb} ${name}`, () => ui.act(`${path}:${verb}`, `peercron job ${verb} ${name}`, done)];
   return [
-    button("Run", `peercron job run ${name}`, () => run(ui, job, path, name), { "aria-label": `Run now${of}` }),
+    job.application ? "" : button("Run", `peercron job run ${name}`, () => run(ui, job, path, name), { "aria-label": `Run now${of}` }),
     " ",
     job.paused
       ? button("Resume", ...action("resume", () => `${short(job.key)} is resumed `), { "aria-label": `Resume${of}`, ...(why && { title: why }) })

@@ -70,7 +70,7 @@ export function jobs(ui) {
   };
   known.drawFewRows();
   view.close = () => clearTimeout(known.timer);
-  view.draw = () => [section("problems", problems(ui, known.problems)), section("jobs", list(ui, view, known, chosen))];
+  view.draw = () => [section("problems", problems(ui, known)), section("jobs", list(ui, view, known, chosen))];
   return view;
 }
 
@@ -81,7 +81,7 @@ function searchable(job) {
 }
 
 /** Draw the open problems in a box of constant height. Problems with the same cause share a line. */
-function problems(ui, alerts) {
+function problems(ui, { problems: alerts, rows }) {
   const causes = Object.entries(Object.groupBy(alerts, (alert) => `${alert.problem} ${alert.reason}`));
   const lines = causes.slice(0, PROBLEMS_SHOWN).map(([cause, some]) => {
     const [first] = some;
@@ -92,7 +92,7 @@ function problems(ui, alerts) {
       "li",
       { key: cause },
       problemBadge(first.problem), " ", named, more, times, quiet(" since ", away(first.since, true)), first.reason ? `: ${first.reason}` : "", " ",
-      some.length === 1 && first.run ? [to("run", first.run, "log"), " ", RETRIED.includes(first.problem) ? again(ui, first) : ""] : "",
+      some.length === 1 && first.run ? [to("run", first.run, "log"), " ", RETRIED.includes(first.problem) && !rows.get(first.subject)?.application ? again(ui, first) : ""] : "",
     );
   });
   return h("ul", { class: "problems", "aria-label": "Open problems", tabindex: 0 }, lines.length ? lines : h("li", { class: "quiet" }, "✓ nothing is wrong"));

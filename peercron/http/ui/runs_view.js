@@ -102,7 +102,7 @@ function tookOf(row) {
 export function run(ui, id) {
   const path = `/v1/runs/${part(id)}`;
   const view = { line: `run show ${id}`, kinds: ["run"] };
-  let [row, wanted, output] = [null, 0, null];
+  let [row, jobs, wanted, output] = [null, null, 0, null];
   const follow = (signal) => {
     const attempt = wanted || row.attempts.at(-1)?.n || 0;
     if (output?.attempt !== attempt) {
@@ -114,13 +114,14 @@ export function run(ui, id) {
   view.load = async (signal) => {
     row = await read(path, signal);
     view.name = row.job;
+    jobs ??= (await read(`/v1/overview/jobs?names=${part(row.job)}`, signal)).jobs;
     if (!row.shards) follow(signal);
     return row;
   };
   view.close = () => output?.stop();
   view.drawn = () => output?.show();
   view.draw = () => [
-    section("run", h("h1", {}, "Run ", row.id), about(row), actions(ui, row, path)),
+    section("run", h("h1", {}, "Run ", row.id), about(row), jobs[0]?.application ? null : actions(ui, row, path)),
     row.shards
       ? section("shards", shards(row))
       : [
