@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -83,6 +84,14 @@ def exit_code(error: PeercronError) -> int:
     return _EXIT_CODES.get(error.code, FAILED)
 
 
+def _advice(error: PeercronError, options: Options) -> str | None:
+    if isinstance(error, Conflict):
+        return error.advice
+    if error.code == "unreachable" and not options.given_addresses and os.path.exists("peercron-data/node.json"):
+        return "start the application: its node runs only with it; or name another node with --addr or PEERCRON_ADDR"
+    return _ADVICE.get(error.code)
+
+
 def print_error(error: PeercronError, options: Options) -> None:
     """Print an error and its advice to stderr. If the output format is JSON, print the error as JSON instead."""
     if options.output in ("json", "jsonl"):
@@ -93,8 +102,7 @@ def print_error(error: PeercronError, options: Options) -> None:
         return
     for line in error.message.splitlines():
         print_line(f"peercron: {line}", err=True)
-    advice = error.advice if isinstance(error, Conflict) else _ADVICE.get(error.code)
-    if advice:
+    if advice := _advice(error, options):
         click.echo(f"  {advice}", err=True)
     if options.verbose and error.__cause__ is not None:
         print_line(f"  {type(error.__cause__).__name__}: {error.__cause__}", err=True)

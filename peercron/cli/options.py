@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from peercron.client.default_addresses import HTTP_PORT, default_addresses
+from peercron.errors import Unreachable
 from peercron.host.systems import is_linux
 from peercron.text.decoding import TextError, decode_text
 
@@ -247,15 +248,20 @@ def _development_scheduler() -> Location | None:
 
 
 def _addresses_here() -> tuple[str, ...]:
-    """Return the addresses of the application that runs in the working directory, or else of a node on this host."""
+    """Return the addresses of the application that runs in the working directory, or else of a node on this host.
+
+    Raises Unreachable if the application is down, and the node on this host is that of another application.
+    """
     if (found := _development_scheduler()) is not None:
         return found.addresses
     if os.path.exists("peercron-data/node.json"):  # checked first, so that other commands start without these imports
         from pathlib import Path
 
-        from peercron.client.node_directory import DEFAULT_FOLDER, read_record
+        from peercron.client.node_directory import DEFAULT_FOLDER, is_reserved, read_record
 
         record, serves = read_record(Path(DEFAULT_FOLDER))
         if record is not None and serves:
             return record.urls
+        if record is not None and is_reserved(HTTP_PORT, "127.0.0.1"):
+            raise Unreachable("the node of the application in this directory does not run")
     return default_addresses()

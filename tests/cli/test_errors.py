@@ -6,10 +6,13 @@ Without a leader, stale reads still work.
 from __future__ import annotations
 
 import json
+from pathlib import Path
 
 import pytest
 
-from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Refused
+from peercron.cli.errors import print_error
+from peercron.cli.options import Options
+from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING, REFUSING_TOO
 
@@ -23,6 +26,21 @@ def test_an_unreachable_node_is_reported_with_advice(shell: Shell) -> None:
     ]
     error = json.loads(shell("status", "--addr", REFUSING, "-o", "json").stderr)
     assert (error["code"], error["retryable"]) == ("unreachable", True)
+
+
+def test_a_stopped_application_does_not_use_the_node_of_another_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / "peercron-data").mkdir()
+    (tmp_path / "peercron-data/node.json").write_text('{"urls": ["http://127.0.0.1:8401"]}')
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("peercron.client.node_directory.is_reserved", lambda port, host: False)
+    assert Options().addresses  # a plain node may serve this directory
+    monkeypatch.setattr("peercron.client.node_directory.is_reserved", lambda port, host: True)
+    with pytest.raises(Unreachable) as raised:
+        _ = Options().addresses
+    print_error(raised.value, Options())
+    assert "start the application" in capsys.readouterr().err
 
 
 def test_the_next_address_is_tried(shell: Shell) -> None:
