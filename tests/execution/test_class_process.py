@@ -329,8 +329,8 @@ class FakeProcess:
         patch.setattr(sys, "stderr", io.TextIOWrapper(self.stderr))
         patch.setattr(logging.root, "handlers", [])
 
-    def wait_for_work(self) -> tuple[object, ...]:
-        return ("the work",)
+    def wait_for_work(self) -> dict[str, object]:
+        return {"work": {}}
 
     def send(self, **message: Any) -> None:
         self.messages.append(message)
@@ -365,7 +365,7 @@ def test_a_worker_prepares_its_process_before_it_gets_its_work(monkeypatch: pyte
         ("nice", 5),
         ("import", "broken"),
         ("import", "shop"),
-        ("the work",),
+        {"work": {}},
         ("time zones",),  # zoneinfo has no folders to search, so it uses the package tzdata
         ("written", b"a line is not kept back\n"),
     ]
