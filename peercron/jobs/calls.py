@@ -44,13 +44,6 @@ class Call(int, Generic[R]):
     _queue: str
     _from_json: Callable[[Any], Any]
 
-    @classmethod
-    def of(cls, id_: int, queue: str, from_json: Callable[[Any], Any]) -> Call[Any]:
-        """Return the call with this id. `from_json` converts the stored value to the type that the job returns."""
-        call: Call[Any] = cls(id_)
-        call._queue, call._from_json = queue, from_json
-        return call
-
     async def result(self, timeout: Duration | None = None) -> R:
         """Wait until the call has an outcome, and return the job's value. Retries and failovers are waited for.
 
@@ -97,3 +90,10 @@ def _wait_s(timeout: Duration | None) -> float:
     from peercron.client.request_encoding import seconds
 
     return math.inf if timeout is None else max(0.0, seconds(timeout))
+
+
+def call_of(id_: int, queue: str, from_json: Callable[[Any], Any]) -> Call[Any]:
+    """Return the call with this id. `from_json` converts the stored value to the type that the job returns."""
+    call: Call[Any] = Call(id_)
+    call._queue, call._from_json = queue, from_json  # noqa: SLF001 - the constructor is that of int
+    return call

@@ -10,7 +10,7 @@ from difflib import get_close_matches
 from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
 
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
-from peercron.jobs.calls import Call, check_size, own_queues
+from peercron.jobs.calls import Call, call_of, check_size, own_queues
 from peercron.jobs.context import PlainRunContext, RunContext
 from peercron.jobs.interfaces import Options
 from peercron.jobs.job_class import Job, name_of
@@ -186,7 +186,7 @@ class CallableClass(type):
 
     def get_call(cls, id_: int, /) -> Call[Any]:
         """Return the call of this job that has this id, for example in another request or process."""
-        return Call.of(id_, _queue_of(cls), cls._returned_value)
+        return call_of(id_, _queue_of(cls), cls._returned_value)
 
     def _returned_value(cls, value: object) -> object:
         """Convert JSON to the type that the function is annotated to return. JSON that does not fit stays as it is."""

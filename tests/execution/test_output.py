@@ -123,7 +123,7 @@ def test_a_tail_that_is_cut_twice_counts_all_missing_bytes() -> None:
 
 def test_a_full_disk_is_named_at_the_end_of_what_was_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def write(descriptor: int, data: bytes) -> int:
-        if os.fstat(descriptor).st_size + len(data) > 200:
+        if os.lseek(descriptor, 0, os.SEEK_CUR) + len(data) > 200:
             raise OSError(errno.ENOSPC, "No space left on device")
         return real(descriptor, data)
 

@@ -151,7 +151,7 @@ async def test_only_a_learner_leaves_with_the_short_timeout(role: Role, timeout_
         driver=SimpleNamespace(replica=SimpleNamespace(me="a")),
         _data_dir=SimpleNamespace(write_note=lambda name, _: notes.append(name)),
     )
-    await Node._leave_cluster(node)
+    await Node._leave_cluster(node, None)
     assert asked == [("a", timeout_s)]
     assert node.membership.own.leaves
     assert notes == [ENDED], "with --rejoin, the next start joins as a new member"
@@ -166,7 +166,7 @@ async def test_a_node_that_could_not_leave_stays_a_member(caplog: pytest.LogCapt
         driver=SimpleNamespace(replica=SimpleNamespace(me="a")),
         _data_dir=None,
     )
-    await Node._leave_cluster(node)
+    await Node._leave_cluster(node, None)
     assert [(record.message, record.__dict__["reason"]) for record in caplog.records] == [
         ("cluster_not_left", "nobody leads")
     ]

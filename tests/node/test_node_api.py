@@ -111,7 +111,7 @@ async def test_an_expelled_node_refuses_requests_with_the_reason() -> None:
 
 def test_the_status_names_the_problems_of_this_node() -> None:
     node: Any = SimpleNamespace(
-        settings=SimpleNamespace(http="0.0.0.0:8400"),
+        settings=SimpleNamespace(http="0.0.0.0:8400", has_parent=False),
         access=lambda: KnownTokens({}, required=False),
         status=SimpleNamespace(status=lambda: {"notes": ["no leader"], "note_codes": ["no_leader"]}),
         slices=SimpleNamespace(clock_problem="its clock was set"),

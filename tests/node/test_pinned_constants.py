@@ -12,14 +12,12 @@ from peercron.core.limits import MEMBERS_MAX
 from peercron.node import (
     client_leases,
     cluster_status,
-    health_checks,
     jobs_from_modules,
     leader_requests,
     member_sessions,
     node,
     planner_loop,
     proposals,
-    reconciler,
 )
 from peercron.node import history_writer as history
 from peercron.node.membership import (
@@ -32,6 +30,7 @@ from peercron.node.membership import (
     own_membership,
 )
 from peercron.node.slice_mode import journal, reporter, runner
+from peercron.reconciler import health_reports, reconciler
 
 EXPECTED: dict[ModuleType, dict[str, Any]] = {
     client_leases: {
@@ -41,7 +40,7 @@ EXPECTED: dict[ModuleType, dict[str, Any]] = {
         "RENEWED_AT_ONCE_MAX": 1_000,
     },
     cluster_status: {"SEND_EVERY_S": 2.0},
-    health_checks: {"REPORT_TIMEOUT_S": 5.0, "REPORT_PAUSE_S": 0.5},
+    health_reports: {"REPORT_TIMEOUT_S": 5.0, "REPORT_PAUSE_S": 0.5},
     history: {
         "BATCH_S": 0.5,
         "RETRY_S": 30.0,

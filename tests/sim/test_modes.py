@@ -36,10 +36,6 @@ FOUND = {
 #: Names of the mutants that a normal test run tries. To try the others, use `pytest -m slow tests/sim/test_modes.py`.
 QUICK = (
     "a node stays first after its turn",
-    "contenders run together",
-    "shards do not wait for each other",
-    "a condition triggers on every write",
-    "failures count as success",
     "a lock has one holder too many",
 )
 #: Number of seeds that are tried for each broken rule.

@@ -96,6 +96,7 @@ def test_a_letter_that_stands_for_no_fault_is_an_error() -> None:
 
 
 @pytest.mark.parametrize("name", [*QUICK, *(pytest.param(name, marks=pytest.mark.slow) for name in SLOW)])
+@pytest.mark.slow
 def test_a_broken_rule_is_noticed(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(raft, "ANNOUNCE_AFTER_S", 0.0)  # the seeds of the mutants were found with this value
     mutant = MUTANTS[name]

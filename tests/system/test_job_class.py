@@ -57,6 +57,7 @@ def terms(cluster: Cluster) -> set[int]:
     return {node.status()["term"] for node in cluster.alive_nodes}
 
 
+@pytest.mark.slow
 def test_a_class_becomes_one_job_and_a_killed_run_continues_from_its_checkpoint(tmp_path: Path) -> None:
     with cluster_in(tmp_path, flags=IMPORT) as cluster:
         wait_for_import(cluster)

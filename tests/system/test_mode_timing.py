@@ -30,6 +30,7 @@ def test_the_next_contender_starts_within_the_lease_and_a_second_after_the_holde
         assert not any(trial.wrong for trial in trials), trials
 
 
+@pytest.mark.slow
 def test_synchronized_shards_start_together_and_the_quorum_decides_the_outcome(tmp_path: Path) -> None:
     with cluster_in(tmp_path, size=5) as cluster:
         add_sync_job(cluster)

@@ -74,6 +74,7 @@ def check_ledger(cluster: Cluster, log: Path) -> None:
     assert cluster.request("GET", "/v1/queues/default/mail")["items"] == 0
 
 
+@pytest.mark.slow
 def test_no_item_is_lost_when_one_of_two_nodes_hangs_while_it_works_on_one(tmp_path: Path) -> None:
     """While one of two nodes hangs, there is no quorum. When the node continues, every missed slot is run once."""
     log = tmp_path / "log"

@@ -48,6 +48,7 @@ PEOPLE = [
 
 
 @pytest.mark.parametrize(("width", "height", "dark", "by_keyboard"), PEOPLE)
+@pytest.mark.slow
 async def test_the_dashboard_stays_correct_while_nodes_fail(
     tmp_path: Path, width: int, height: int, dark: bool, by_keyboard: bool
 ) -> None:

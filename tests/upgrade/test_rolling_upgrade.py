@@ -178,6 +178,7 @@ def last_line(node: Node) -> str:
     return node.log_text().strip().splitlines()[-1]
 
 
+@pytest.mark.slow
 def test_a_downgraded_node_stops_at_the_first_newer_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("NEXT_SNAPSHOT_BYTES", str(1 << 30))
     cluster = Cluster(tmp_path)

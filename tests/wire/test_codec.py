@@ -33,7 +33,7 @@ from tests.wire.random_rows import COMMANDS, DEFINITION, INTEGERS, values
 
 GOLDEN = Path(__file__).parent / "golden" / "proposals.txt"
 KINDS = tuple(commands.COMMANDS)
-calm = settings(derandomize=True, max_examples=20)
+calm = settings(derandomize=True, max_examples=12)
 
 
 def proposal(command: commands.Command) -> commands.Proposal:

@@ -5,7 +5,6 @@ A value that JSON lacks becomes {"$": [kind, …]}. An object becomes its class 
 
 from __future__ import annotations
 
-import copyreg
 import inspect
 import json
 import math
@@ -86,7 +85,7 @@ def _encode_object(value: Any) -> object:
     """Encode an object that its class and its state describe fully."""
     reduced = [*value.__reduce_ex__(2), None]
     make, arguments, state, *items = reduced
-    if make is not vars(copyreg)["__newobj__"] or arguments != (type(value),) or any(items):
+    if getattr(make, "__name__", "") != "__newobj__" or arguments != (type(value),) or any(items):
         raise TypeError(f"{type(value).__qualname__} has no form in JSON")
     return _marked("object", type(value), state)
 

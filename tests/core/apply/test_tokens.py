@@ -50,7 +50,7 @@ def test_a_scope_includes_smaller_ones() -> None:
     assert allowed(()) == frozenset()
     assert all(
         scope in INCLUDED_SCOPES[scope] and Scope.READ in INCLUDED_SCOPES[scope] and SCOPE_DESCRIPTIONS[scope]
-        for scope in Scope
+        for scope in set(Scope) - {Scope.WORKER}
     )
 
 

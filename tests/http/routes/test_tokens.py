@@ -139,4 +139,4 @@ async def test_revoking_the_last_token_needs_a_confirmation(site: Site) -> None:
     answer = await site.ask("DELETE", "/v1/tokens/ops?open=1", **by)
     assert (answer.status, answer.json) == (200, {"revoked": "ops", "open": True})
     assert (await site.get("/v1/tokens")).json == {"tokens": []}
-    assert [scope.value for scope in Scope] == ["read", "data", "run", "jobs", "admin"]
+    assert [scope.value for scope in Scope] == ["read", "data", "run", "jobs", "admin", "worker"]
