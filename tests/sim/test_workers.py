@@ -85,7 +85,7 @@ def voter_restarts_from_an_old_state() -> WorkerScene:
     scene.cut(scene.host, scene.others)
     scene.voter.kill()
     scene.voter.start()
-    scene.run(22)
+    scene.run(45)  # long enough for the worker to give up on the two other voters, and to return to this one
     scene.cluster.network.heal()
     scene.run(10)
     assert scene.states(run_id) == ["started"] or scene.findings
