@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import resource
 import signal
 import time
@@ -13,14 +14,15 @@ import pytest
 from tests.net.tls.certificate_authority import Authority
 from tests.system.processes import Cluster, cluster_in, wait_for
 
-SOFT_LIMIT = 512
+#: How many more files the test process may open. Earlier tests may have left some open.
+FREE_FILES = 512
 
 
 @pytest.fixture
 def usual_limits() -> Iterator[int]:
     """Set this process's soft limit of open files, which the node inherits. Yields the hard limit."""
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (SOFT_LIMIT, before[1]))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (len(os.listdir("/proc/self/fd")) + FREE_FILES, before[1]))
     yield before[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
@@ -31,7 +33,7 @@ def test_a_node_raises_only_its_own_file_limit_and_survives_sighup(tmp_path: Pat
         cluster.add_job({"name": "limits", "shell": "ulimit -Sn; ulimit -Hn"})
         cluster.request("POST", "/v1/jobs/limits:run")
         run = wait_for(lambda: [run for run in cluster.runs("limits") if run["finished_at"]], "the run")[0]
-        assert run["output_tail"].split() == [str(SOFT_LIMIT), str(usual_limits)]
+        assert run["output_tail"].split() == [str(resource.getrlimit(resource.RLIMIT_NOFILE)[0]), str(usual_limits)]
         assert resource.prlimit(node.pid, resource.RLIMIT_NOFILE) == (usual_limits, usual_limits)
         cluster.add_job({"name": "works", "command": ["sleep", "60"]})
         cluster.request("POST", "/v1/jobs/works:run")
