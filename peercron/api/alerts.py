@@ -14,6 +14,7 @@ class Alert(TypedDict):
     subject: key of the job or queue, or name of the node or cluster
     count: number of failures since the problem opened
     run: id of the last run, slot or flow that had the problem; empty if no run, slot or flow is involved
+    last_line: the error line of that run; empty: there is none
     told: channels that have been notified
     waiting: channels that will be notified soon
     """
@@ -25,6 +26,7 @@ class Alert(TypedDict):
     count: Count
     run: str
     reason: str
+    last_line: str
     told: list[str]
     waiting: list[str]
 

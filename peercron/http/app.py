@@ -29,6 +29,7 @@ from peercron.http.interfaces import (
     STATE_FEED,
 )
 from peercron.http.origin_and_host_checks import reject_cross_origin
+from peercron.http.polled_results import REUSED_RESULTS
 from peercron.http.request_parameters import Handler, Route, allows_stale, check_names
 from peercron.http.response import LAST_CHANGES, LastChanges, add_headers
 from peercron.http.reverse_proxies import read_proxy_headers, restore_paths
@@ -48,6 +49,7 @@ from peercron.node.lock_waiters import LockWaiters
 from peercron.node.port import NodePort
 from peercron.node.queue_waiters import WaitersByQueue
 from peercron.node.shared_state_feed import StateFeed
+from peercron.overview.reused_results import ReusedResults
 
 BODY_BYTES_MAX = 1024 * 1024
 #: A JSON response to a GET request is compressed from this size on, if the client accepts compression.
@@ -85,6 +87,7 @@ def make_app(
     app[STATE_FEED] = StateFeed()
     app[METRICS_REGISTRY] = MetricsRegistry()
     app[NEXT_SLOTS] = NextSlots()
+    app[REUSED_RESULTS] = ReusedResults(app[CLOCK])
     app[IN_PROGRESS] = Counter()
     app[OPENAPI] = OpenApiContent(ROUTES)
     app[TOKEN_SYNC] = TokenSync()

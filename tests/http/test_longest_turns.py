@@ -122,6 +122,11 @@ async def read_views(walk: Walk) -> None:
         GET /v1/events?last=1000&follow=0
         GET /v1/overview?limit=100
         GET /v1/overview/slots?hours=168
+        GET /v1/overview/navigation
+        GET /v1/overview/activity?since=168h
+        GET /v1/overview/namespaces?order=attention&slots=14&open=default:200
+        GET /v1/overview/jobs?q=true&order=match&limit=8
+        GET /v1/problems
         GET /v1/history?limit=1000
         GET /v1/history?limit=1000&state=running&node=n1
         GET /v1/history/rows?limit=2000
@@ -253,6 +258,9 @@ async def use_workers(walk: Walk, count: int) -> None:
         GET /v1/workers/web-0001
         GET /v1/status
         GET /v1/overview?limit=100
+        GET /v1/overview/activity
+        GET /v1/overview/jobs?names=default/patch&slots=14
+        GET /v1/problems
         GET /v1/doctor
         GET /metrics
         GET /v1/jobs/patch/explain

@@ -21,6 +21,7 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import TIMED
 from peercron.core.names import short_name
 from peercron.core.placement.eligibility import definition_for_placement
+from peercron.core.queries.history_rows import row_of_run
 from peercron.core.queries.joins import has_schedule
 from peercron.core.queries.packed_flows import has_flow, start_of_run
 from peercron.core.queries.packed_runs import packed_rows_of
@@ -203,26 +204,32 @@ def running_lines(
 ) -> Iterator[ReportLine]:
     """Yield a line for each run of `longest_running` that has been running for a minute or more."""
     for run in longest_running(state, run_ids):
-        since_ms = _started_ms(state, run)
+        since_ms = started_ms(state, run)
         took_ms, known = max(0, now_ms - since_ms), usual.get(run.job_key)
         if took_ms < LONG_MS_MIN:
             continue
-        is_long = known is not None and took_ms > max(LONG_MS_MIN, LONG_FACTOR * known.longest_ms)
+        is_long = is_too_long(took_ms, known)
         why = f"for {span(took_ms)}" + (f", usually {span(known.median_ms)}" if known is not None else "")
         command = f"peercron run show {run.id}"
         yield ReportLine("running", run.job_key, since_ms, why, command, is_wrong=is_long, run_id=run.id)
 
 
-def longest_running(state: ClusterState, run_ids: Iterable[str]) -> list[Run]:
-    """Return those of these runs that are live and have been running for the longest time, at most RUNNING_NAMED."""
+def longest_running(state: ClusterState, run_ids: Iterable[str], limit: int = RUNNING_NAMED) -> list[Run]:
+    """Return those of these runs that are live and have been running for the longest time, at most `limit`."""
     live = [state.runs[run_id] for run_id in run_ids if run_id in state.runs]
     started = [run for run in live if not run.parent and (run.attempts or run.shards)]
-    return sorted(started, key=lambda run: _started_ms(state, run))[:RUNNING_NAMED]
+    return sorted(started, key=lambda run: started_ms(state, run))[:limit]
 
 
-def _started_ms(state: ClusterState, run: Run) -> int:
-    started_ms = start_of_run(state, run)
-    return run.created_ms if started_ms is None else started_ms
+def started_ms(state: ClusterState, run: Run) -> int:
+    """Return when a run got its first attempt, or else when it was created."""
+    granted_ms = start_of_run(state, run)
+    return run.created_ms if granted_ms is None else granted_ms
+
+
+def is_too_long(took_ms: int, usual: Usual | None) -> bool:
+    """Return whether a run takes much longer than the recent successful runs of its job."""
+    return usual is not None and took_ms > max(LONG_MS_MIN, LONG_FACTOR * usual.longest_ms)
 
 
 def problem_lines(state: ClusterState, problems: Iterable[Problem]) -> Iterator[ReportLine]:
@@ -235,11 +242,18 @@ def problem_lines(state: ClusterState, problems: Iterable[Problem]) -> Iterator[
             what=problem.kind.value,
             name=problem.subject,
             at_ms=problem.since_ms,
-            why=words(problem.reason).removeprefix("missed: "),
-            command=_command(state, problem),
+            why=_why(state, problem),
+            command=command_of_problem(state, problem),
             run_id=problem.run_id,
             count=problem.count if problem.kind in COUNTED else 1,
         )
+
+
+def _why(state: ClusterState, problem: Problem) -> str:
+    """Return the reason of a problem, with the last line of the run that has failed."""
+    run = find_run(state, problem.run_id) if problem.kind in (ProblemKind.FAILED, ProblemKind.FLOW) else None
+    last_line = row_of_run(state, run).last_line if run is not None else ""
+    return ": ".join(part for part in (words(problem.reason).removeprefix("missed: "), last_line) if part)
 
 
 def is_named(state: ClusterState, problem: Problem, named: Collection[tuple[str, str]]) -> bool:
@@ -256,7 +270,7 @@ def is_named(state: ClusterState, problem: Problem, named: Collection[tuple[str,
     return problem.kind is ProblemKind.NODE_LOST or (problem.kind.value, problem.subject) in named
 
 
-def _command(state: ClusterState, problem: Problem) -> str:
+def command_of_problem(state: ClusterState, problem: Problem) -> str:
     """Return the command that repairs a problem, or shows more about it."""
     if problem.kind is ProblemKind.WORKERS_LOST:
         return f"peercron worker list --group {problem.subject} --state lost"

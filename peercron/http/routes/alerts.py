@@ -28,6 +28,7 @@ from peercron.http.interfaces import BACKGROUND, CLOCK, node_of
 from peercron.http.request_parameters import fresh_state
 from peercron.http.response import encoded_list
 from peercron.jobspec.references import parse_reference, render_reference
+from peercron.overview.error_lines import error_line_by_id
 from peercron.text.credentials import shown_address
 
 #: Kinds of channels whose address is a secret. The address must stay in a file on the nodes.
@@ -57,7 +58,7 @@ async def list_alerts(request: web.Request, _: NoQuery) -> api.AlertList:
         if silence.until_ms > now_ms
     ]
     return {
-        "alerts": await encoded_list(_problem_view(row, untold) for row in rows),
+        "alerts": await encoded_list(_problem_view(state, row, untold) for row in rows),
         "cluster": list(state.cluster_alerts),
         "silences": silences,
         "outage_told": bool(request.app[BACKGROUND].outage_alerts.told),
@@ -164,7 +165,7 @@ def _flaw_of_target(kind: ChannelKind, target: str) -> str:
     return ""
 
 
-def _problem_view(problem: Problem, untold: Container[tuple[str, ProblemKind, str]]) -> api.Alert:
+def _problem_view(state: ClusterState, problem: Problem, untold: Container[tuple[str, ProblemKind, str]]) -> api.Alert:
     waiting = [name for name in problem.told if (name, problem.kind, problem.subject) in untold]
     return {
         "problem": problem.kind.value,
@@ -174,6 +175,7 @@ def _problem_view(problem: Problem, untold: Container[tuple[str, ProblemKind, st
         "count": problem.count,
         "run": problem.run_id,
         "reason": words(problem.reason),
+        "last_line": error_line_by_id(state, problem.run_id),
         "told": [name for name in problem.told if name not in waiting and name not in problem.rejected_by],
         "waiting": waiting,
     }

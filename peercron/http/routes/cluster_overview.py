@@ -1,4 +1,4 @@
-"""Route of the overview: what happens in the cluster now, on one screen. Long tables are cut to their top rows."""
+"""Routes of the overview: what happens in the cluster now, on one screen. Long tables are cut to their top rows."""
 
 from __future__ import annotations
 
@@ -10,18 +10,27 @@ from typing import Final
 from aiohttp import web
 
 from peercron.api import overview as api
+from peercron.api import problems as problems_api
+from peercron.api.endpoint import NoQuery
+from peercron.api.field_types import millis
 from peercron.core.cluster_state import ClusterState
 from peercron.core.queries.disconnected_attempts import is_disconnected
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.views import json_rows as views
-from peercron.http.endpoints import serves
+from peercron.http.endpoints import serves, serves_response
+from peercron.http.errors import BadRequest
+from peercron.http.history_periods import now_ms, start_ms
 from peercron.http.interfaces import CLOCK, node_of
+from peercron.http.polled_results import polled_response, reused, slow_run_ids
 from peercron.http.request_parameters import fresh_state
 from peercron.http.routes.events import event_view
 from peercron.http.routes.locks import lock_view
 from peercron.http.routes.queues import queue_view
 from peercron.http.routes.status import status_with_workers
 from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.overview.activity import activity_since, fitting_step_ms
+from peercron.overview.navigation import navigation_of
+from peercron.overview.problem_list import problems_since
 
 #: Finding the next slots means a search through all jobs, so its result is reused for this time.
 NEXT_SLOTS_REUSED_S: Final = 1.0
@@ -69,6 +78,39 @@ async def overview(request: web.Request, query: api.OverviewQuery) -> api.Overvi
         "locks": [{**lock_view(state, key), "line": []} for key in _busiest_locks(state, limit)],
         "events": [event_view(event) for event in state.event_log.last(limit)] if state.event_log else [],
     }
+
+
+@serves_response(api.NAVIGATION)
+async def navigation(request: web.Request, _: NoQuery) -> web.Response:
+    """Count the open problems, and the jobs of each namespace. The response is small, so that a page can poll it."""
+    state, slow = await fresh_state(request), await slow_run_ids(request)
+    return polled_response(request, await reused(request, lambda: navigation_of(state, slow, now_ms(request))))
+
+
+@serves_response(problems_api.LIST)
+async def list_problems(request: web.Request, query: problems_api.ProblemsQuery) -> web.Response:
+    """List what needs attention, grouped by cause, and what has ended by itself since an instant.
+
+    Jobs share a problem if their runs failed with the same error line, or if they missed slots for the same reason. An
+    equal exit code is not enough. A flow that has stopped is one problem. ?id= returns one problem with more jobs.
+    """
+    await fresh_state(request)
+    node, slow, since_ms = node_of(request), await slow_run_ids(request), start_ms(request, query.since)
+    found = await reused(request, lambda: problems_since(node, slow, since_ms, now_ms(request), query))
+    return polled_response(request, found)
+
+
+@serves_response(problems_api.ACTIVITY)
+async def activity(request: web.Request, query: problems_api.ActivityQuery) -> web.Response:
+    """Count the runs in each step of a period, and list the oldest running runs and the next slots."""
+    await fresh_state(request)
+    until_ms = now_ms(request)
+    since_ms = min(max(0, start_ms(request, query.since)), until_ms)
+    step_ms = millis(query.step, fitting_step_ms(until_ms - since_ms))
+    if (until_ms - since_ms) >= step_ms * problems_api.STEPS_MAX:
+        raise BadRequest("query.step", f"must divide the period into at most {problems_api.STEPS_MAX} steps")
+    found = await reused(request, lambda: activity_since(node_of(request), since_ms, until_ms, step_ms))
+    return polled_response(request, found)
 
 
 async def _soonest_slots(state: ClusterState) -> list[tuple[int, str]]:

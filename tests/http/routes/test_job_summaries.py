@@ -6,8 +6,10 @@ import pytest
 
 from peercron.core.model.containers import Container
 from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, Task, TcpTask
-from peercron.http.routes.job_summaries import TASK_CHARACTERS_MAX, task_text
+from peercron.overview import jobs_by_namespace
+from peercron.overview.job_summaries import TASK_CHARACTERS_MAX, task_text
 from tests.http.conftest import Site
+from tests.http.job_runs import end_run, put, start_run
 
 
 async def test_a_summary_says_when_a_job_runs_and_how_its_last_slots_ended(site: Site) -> None:
@@ -63,3 +65,63 @@ async def test_a_single_job_can_be_exported(site: Site) -> None:
     assert 'name = "backup"' in text
     assert "other" not in text
     assert (await site.get("/v1/export?name=deleted")).status == 404
+
+
+async def names(site: Site, query: str) -> list[str]:
+    return [job["key"].partition("/")[2] for job in (await site.get(f"/v1/overview/jobs?{query}")).json["jobs"]]
+
+
+async def test_a_summary_has_the_condition_the_error_line_and_the_durations(site: Site) -> None:
+    await put(site, "billing/charge", every="30m", description="Charges\nthe cards")
+    first = await end_run(site, "billing/charge", took_ms=1_200)
+    second = await end_run(site, "billing/charge", "start\n\x1b[31mFATAL: no\x1b[0m\n", took_ms=300)
+    live = await start_run(site, "billing/charge")
+    (job,) = (await site.get("/v1/overview/jobs?slots=14")).json["jobs"]
+    assert (job["condition"], job["last_line"]) == ("failing", "FATAL: no")
+    assert (job["in_words"], job["description"]) == ("every 30 minutes", "Charges the cards")
+    assert [(slot["run"], slot["outcome"], slot["took_ms"]) for slot in job["slots"]] == [
+        (first, "succeeded", 1_200),
+        (second, "failed", 300),
+        (live, "running", None),
+    ]
+    await site.node.finish_attempt(live)
+    (job,) = (await site.get("/v1/overview/jobs?slots=1")).json["jobs"]
+    assert (job["condition"], "last_line" in job, len(job["slots"])) == ("succeeded", False, 1)
+
+
+async def test_jobs_are_searched_counted_sorted_and_paged(site: Site) -> None:
+    await put(site, "billing/recharge", tags=["Night"], every="5m")
+    await put(site, "billing/charge", owner="ops")
+    await put(site, "shop/cart", description="Does not charge")
+    await put(site, "shop/chargeback")
+    await end_run(site, "shop/cart", "no", took_ms=5)
+    await end_run(site, "billing/charge", took_ms=50)
+    await start_run(site, "shop/cart")
+    assert await names(site, "q=CHARGE&order=match") == ["charge", "chargeback", "recharge", "cart"]
+    assert await names(site, "q=tag:night") == await names(site, "q=5+minutes") == ["recharge"]
+    assert await names(site, "q=owner:op") == await names(site, "namespace=billing&order=name&limit=1") == ["charge"]
+    assert await names(site, "q=namespace:shop+back") == await names(site, "offset=3") == ["chargeback"]
+    assert await names(site, "order=took&limit=2") == ["charge", "cart"]
+    assert await names(site, "order=attention&limit=1") == await names(site, "order=failures&limit=1") == ["cart"]
+    found = (await site.get("/v1/overview/jobs?condition=running")).json
+    assert (found["total"], found["matched"], found["jobs"][0]["condition"]) == (4, 1, "failing")
+    assert found["counts"] == {"failing": 1, "running": 1, "succeeded": 1, "new": 2}
+
+
+async def test_of_many_jobs_each_namespace_lists_those_that_need_attention(site: Site, monkeypatch) -> None:
+    monkeypatch.setattr(jobs_by_namespace, "ROWS_SHOWN", 4)
+
+    async def listed(query: str = "") -> list[tuple[str, int, int, str]]:
+        found = (await site.get(f"/v1/overview/namespaces?order=attention&{query}")).json["namespaces"]
+        return [(n["name"], n["jobs"], n["failing"], "".join(job["key"][-1] for job in n["rows"])) for n in found]
+
+    for key in ("crm/a", "crm/b", "shop/a", "shop/b"):
+        await put(site, key)
+    await end_run(site, "shop/b", "no")
+    assert await listed() == [("shop", 2, 1, "ba"), ("crm", 2, 0, "ab")]
+    await put(site, "shop/c")
+    assert await listed() == [("shop", 3, 1, "b"), ("crm", 2, 0, "")]
+    assert await listed("open=crm:1,shop:0") == [("shop", 3, 1, ""), ("crm", 2, 0, "a")]
+    assert await listed("namespace=shop") == [("shop", 3, 1, "bac")]
+    assert (await site.get("/v1/overview/namespaces?limit=1")).json["more_namespaces"] == 1
+    assert (await site.get("/v1/overview/namespaces?open=crm")).status == 400

@@ -1,0 +1,144 @@
+"""Searches, counts and sorts all jobs without holding the event loop."""
+
+from __future__ import annotations
+
+import heapq
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from peercron.api.overview import Condition, FilterQuery, NamespaceCounts, Order
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import INSTANT_MS_MAX
+from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.runs import RunState
+from peercron.core.model.task_kinds import ApplicationTask, CommandTask
+from peercron.core.model.triggers import CronTrigger, EventTrigger, HookTrigger, QueueTrigger
+from peercron.core.queries.packed_runs import decided_ms_of, has_outcome
+from peercron.core.queries.runs import duration_of_last_run
+from peercron.core.schedule.in_words import trigger_in_words
+from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively
+from peercron.overview.conditions import Unwell, conditions_of
+from peercron.overview.job_summaries import RECENT, next_slot_of, task_text
+
+#: Number of jobs that one step examines.
+PART_JOBS: Final = 200
+_RANKS: Final = {condition: min(rank, len(Condition) - 2) for rank, condition in enumerate(Condition)}
+_HARMLESS: Final = (RunState.SUCCEEDED, RunState.SKIPPED, RunState.CANCELLED)
+
+#: The place of a job in an order: a number, its key, and its uid.
+Place = tuple[int, str, str]
+
+
+@dataclass(slots=True)
+class Selection:
+    """The jobs that a query selects. `counts` ignores the query's condition."""
+
+    matched: int = 0
+    counts: Counter[str] = field(default_factory=Counter)
+    namespaces: dict[str, NamespaceCounts] = field(default_factory=dict)
+    #: Each part is sorted. Sorting all jobs at once would hold the event loop.
+    parts: list[list[Place]] = field(default_factory=list)
+
+    def in_order(self) -> Iterator[str]:
+        """Return an iterator over the uids of the jobs."""
+        return (uid for _, _, uid in heapq.merge(*self.parts))
+
+    def count(self, namespace: str, conditions: Sequence[Condition]) -> None:
+        """Count a selected job."""
+        self.matched += 1
+        counts = self.namespaces.get(namespace)
+        if counts is None:
+            counts = self.namespaces[namespace] = {"name": namespace, "jobs": 0, "failing": 0, "overdue": 0}
+        counts["jobs"] += 1
+        counts["failing"] += Condition.FAILING in conditions
+        counts["overdue"] += Condition.OVERDUE in conditions
+
+
+async def select_jobs(
+    state: ClusterState, query: FilterQuery, unwell: Unwell, now_ms: int, uids: Iterable[str] | None = None
+) -> Selection:
+    """Return those of these jobs that the query selects. `uids`: None stands for all jobs."""
+    words, selection = query.q.lower().split(), Selection()
+    rank_of = _ranking(state, query.order, words, now_ms)
+    async for part in iterate_cooperatively(in_parts(state.jobs if uids is None else uids, PART_JOBS)):
+        places: list[Place] = []
+        async for job in iterate_cooperatively(filter(None, map(state.jobs.get, part))):
+            namespace = job.definition.namespace
+            if query.namespace not in (None, namespace) or (words and not matches(job.definition, words)):
+                continue
+            conditions = conditions_of(state, job, unwell)
+            for condition in conditions:
+                selection.counts[condition] += 1
+            if query.condition is None or query.condition in conditions:
+                selection.count(namespace, conditions)
+                places.append((rank_of(job, conditions[0]) if rank_of else selection.matched, job.key, job.uid))
+        if places:
+            selection.parts.append(sorted(places))
+    return selection
+
+
+def matches(definition: Definition, words: Iterable[str]) -> bool:
+    """Return whether a job has each of these words, which are in lower case."""
+    text = ""
+    for word in words:
+        place, _, value = word.partition(":")
+        if place == "tag" and place != word:
+            has_word = any(not value or tag.lower() == value for tag in definition.tags)
+        elif place == "owner" and place != word:
+            has_word = value in definition.owner.lower()
+        elif place == "namespace" and place != word:
+            has_word = value in ("", definition.namespace.lower())
+        else:
+            has_word = word in definition.key.lower() or word in (text := text or _searched_text(definition))
+        if not has_word:
+            return False
+    return True
+
+
+def _searched_text(definition: Definition) -> str:
+    task, trigger = definition.task, definition.trigger
+    parts = [definition.description, definition.owner, definition.mode, *definition.tags, *definition.after]
+    if isinstance(task, CommandTask) and not task.container:
+        parts += (task.shell, *task.argv)  # `task_text` quotes the arguments, which takes long
+    else:
+        parts += (task_text(task), task.schedule if isinstance(task, ApplicationTask) else "")
+    if isinstance(trigger, CronTrigger):
+        parts += (*trigger.expressions, trigger.timezone)
+    elif isinstance(trigger, EventTrigger | QueueTrigger):
+        parts.append(trigger.name)
+    else:
+        parts.append("webhook" if isinstance(trigger, HookTrigger) else trigger_in_words(trigger))
+    return " ".join(parts).lower()
+
+
+def _ranking(
+    state: ClusterState, order: Order, words: Sequence[str], now_ms: int
+) -> Callable[[Job, Condition], int] | None:
+    """Return the function that gives a job its rank, the lowest first. None: the jobs keep their order."""
+    rankings: dict[Order, Callable[[Job, Condition], int]] = {
+        Order.ATTENTION: lambda _, condition: _RANKS[condition],
+        Order.MATCH: lambda job, condition: _distance(job, words) * len(Condition) + _RANKS[condition],
+        Order.NAME: lambda *_: 0,
+        Order.NEXT: lambda job, _: next_slot_of(state, job, now_ms) or INSTANT_MS_MAX,
+        Order.LAST: lambda job, _: -max(map(decided_ms_of, state.ledger.get(job.uid, ())[-1:]), default=0),
+        Order.TOOK: lambda job, _: 1 if (took_ms := duration_of_last_run(state, job.uid)) is None else -took_ms,
+        Order.FAILURES: lambda job, condition: -_failures(state, job) - (RECENT + 1) * (condition is Condition.FAILING),
+    }
+    return rankings.get(order)
+
+
+def _distance(job: Job, words: Sequence[str]) -> int:
+    """Return 0 if the words are the job's name, 1 if it begins with one, 2 if its key has all of them, else 3."""
+    names = (job.definition.name.lower(), job.key.lower())
+    if " ".join(words) in names:
+        return 0
+    if not all(word in names[1] for word in words):
+        return 3
+    return 1 if names[0].startswith(tuple(words)) else 2
+
+
+def _failures(state: ClusterState, job: Job) -> int:
+    recent = state.ledger.get(job.uid, ())[-RECENT:]
+    return sum(not any(has_outcome(packed, outcome) for outcome in _HARMLESS) for packed in recent)
