@@ -13,7 +13,7 @@ import json
 import logging
 import sys
 from collections import Counter
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, cast
 
@@ -31,6 +31,7 @@ from peercron.worker.injected_dependencies import OnFinished, OnStarted, WorkerD
 #: The size of each group among 700 workers.
 SHARES = {"web": 400, "edge": 180, "batch": 96, "db": 24}
 WORKERS_MIN = 35
+NEWER_VERSION = "0.4.1"
 
 
 def group_sizes(workers: int) -> dict[str, int]:
@@ -89,6 +90,8 @@ class Host(WorkerDependencies):
         super().__init__(settings)
         self._held = held
         self.worker = worker.Worker(settings, self)
+        if settings.name.startswith("edge") and settings.name[-1] in "147":  # an upgrade has begun in this group
+            self.worker._info = replace(self.worker._info, version=NEWER_VERSION)
 
     def data_dir(self) -> LockedDirectory:
         return JoinedDirectory(self.settings.data_dir)
@@ -104,10 +107,8 @@ class Host(WorkerDependencies):
 
 
 async def serve(folder: Path, urls: tuple[str, ...], held: dict[str, list[Any]]) -> None:
-    hosts = [
-        Host(WorkerSettings(addresses=urls, name=name, data_dir=folder / name, token="unused"), attempts)
-        for name, attempts in held.items()
-    ]
+    common = WorkerSettings(addresses=urls, name="", data_dir=folder, token="unused", runs_max=4)
+    hosts = [Host(replace(common, name=name, data_dir=folder / name), attempts) for name, attempts in held.items()]
     pace, lines = asyncio.Semaphore(CALM_WORKERS), asyncio.StreamReader()
     await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
     connecting = asyncio.gather(*(host.connect(pace) for host in hosts))
