@@ -36,6 +36,8 @@ class MemberView(TypedDict):
     disconnected: how many of them are disconnected: their session has ended, but they may still run
     runs_max: maximum number of its live attempts
     level: the newest feature level that its version supports
+    disk_used_bytes: used space on the disk of its data directory, as `df` counts it
+    disk_free_bytes: the space that it may still use there
     open: true if its session is open
     since: when its session was opened
     expired_at: when its session expired
@@ -64,6 +66,8 @@ class MemberView(TypedDict):
     runs_max: NotRequired[Count]
     version: NotRequired[str | None]
     level: NotRequired[Count | None]
+    disk_used_bytes: NotRequired[Count]
+    disk_free_bytes: NotRequired[Count]
     open: NotRequired[bool]
     since: NotRequired[Instant]
     expired_at: NotRequired[Instant | None]

@@ -38,6 +38,12 @@ def _state(row: MemberView) -> str:
     return ", ".join([state, *(mark for mark, is_set in marks.items() if is_set)])
 
 
+def _disk(row: MemberView) -> str:
+    """Return the used share of the member's disk, rounded up as `df` does."""
+    used, free = row.get("disk_used_bytes", 0), row.get("disk_free_bytes", 0)
+    return f"{-(-100 * used // (used + free))}%" if used + free else "–"
+
+
 def running_text(row: Row) -> str:
     """Return the number of live attempts of a member, a worker or a group."""
     disconnected = row.get("disconnected")
@@ -57,6 +63,7 @@ COLUMNS: tuple[Column[MemberView], ...] = (
     Column("RTT", lambda row: _text(row.get("rtt_ms"), " ms")),
     Column("CLOCK", lambda row: _text(row.get("clock_ms"), " ms", signed=True)),
     Column("RUNNING", running_text),
+    Column("DISK", _disk, wide=True),
     Column("VERSION", lambda row: _text(row.get("version"))),
     Column("LEVEL", lambda row: _text(row.get("level")), wide=True),
 )

@@ -169,6 +169,7 @@ class NodeApi:
 
     def status(self) -> Status:
         status = self._node.status.status()
+        self._node.disks.add_to(status["members"])
         if problem := self._node.slices.clock_problem:
             status["notes"].append(f"this node starts no jobs in mode slice: {problem}")
             status["note_codes"].append("slices_stopped")

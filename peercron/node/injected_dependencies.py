@@ -22,6 +22,7 @@ from peercron.execution.supervisor import Supervisor
 from peercron.history.history_file import HistoryFile, Retention
 from peercron.net.tls.certificates import NodeCertificates
 from peercron.node.data_dir import DataDir, Identity
+from peercron.node.membership.disk_use import DiskUse, measure
 from peercron.probes.schedule import ProberProtocol
 from peercron.probes.single_probe import Prober
 from peercron.wire.frames import Credentials, secret_key
@@ -96,6 +97,10 @@ class NodeDependencies:
     def disk(self) -> Disk:
         """Return the disk for the log and the snapshots."""
         return FolderDisk(self.settings.data_dir / "log", durable=self.settings.durability == "fsync")
+
+    def disk_use(self) -> DiskUse | None:
+        """Return how full the disk of the data directory is, or None if that is unknown."""
+        return measure(self.settings.data_dir)
 
     def slice_disk(self) -> Disk:
         """Return the disk for the journal of slices."""

@@ -40,6 +40,7 @@ from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.leader_requests import LeaderRequests
 from peercron.node.leadership import HANDOVER_S, Leadership
 from peercron.node.member_sessions import NodeSessions
+from peercron.node.membership import disk_use
 from peercron.node.membership.membership import Membership
 from peercron.node.membership.own_membership import FINAL
 from peercron.node.membership.rejoin import record_end
@@ -135,6 +136,7 @@ class Node:
         self.sessions = self._build_sessions()
         self.status = self._build_status()
         self.import_problems = ImportProblems(self.driver, self.status.name_of, self.clock.monotonic)
+        self.disks = disk_use.MemberDisks(self.driver, dependencies.disk_use, self.clock.monotonic)
         self.workers = WorkerServer(settings, identity, self.machine, self.driver, self.proposals, self.clock)
 
         # Parts that run work on this node.
@@ -417,6 +419,8 @@ class Node:
                 self.leadership.begin_hand_over(body)
             elif kind == module_import_problems.MAIL:
                 self.import_problems.on_mail(peer, body)
+            elif kind == disk_use.MAIL:
+                self.disks.on_mail(peer, body)
             elif kind in heartbeats.MAIL:
                 self.workers.on_mail(peer, kind, body)
             elif kind in leader_requests.MAIL:
@@ -545,6 +549,7 @@ class Node:
             await asyncio.sleep(SEND_EVERY_S)
             self.membership.check()
             self.import_problems.send()
+            self.disks.send()
             self.status.send()
             self.leadership.check_clock()
             self.slices.check_clock()

@@ -39,12 +39,13 @@ def test_each_message_reaches_the_part_that_handles_it() -> None:
         status=SimpleNamespace(on_mail=note("status")),
         leadership=SimpleNamespace(begin_hand_over=note("leadership")),
         import_problems=SimpleNamespace(on_mail=note("imports")),
+        disks=SimpleNamespace(on_mail=note("disks")),
         _leader_requests=SimpleNamespace(on_mail=note("requests")),
         sessions=SimpleNamespace(on_mail=note("sessions")),
     )
-    for kind in ("roster", "transfer", "imports", "ask", "told", "renew"):
+    for kind in ("roster", "transfer", "imports", "disk", "ask", "told", "renew"):
         Node.mail(node, "b", kind, None)
-    assert heard == ["status", "leadership", "imports", "requests", "requests", "sessions"]
+    assert heard == ["status", "leadership", "imports", "disks", "requests", "requests", "sessions"]
 
 
 def test_proposals_are_sent_only_while_there_is_a_leader() -> None:

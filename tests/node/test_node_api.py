@@ -113,7 +113,8 @@ def test_the_status_names_the_problems_of_this_node() -> None:
     node: Any = SimpleNamespace(
         settings=SimpleNamespace(http="0.0.0.0:8400", has_parent=False),
         access=lambda: KnownTokens({}, required=False),
-        status=SimpleNamespace(status=lambda: {"notes": ["no leader"], "note_codes": ["no_leader"]}),
+        status=SimpleNamespace(status=lambda: {"notes": ["no leader"], "note_codes": ["no_leader"], "members": []}),
+        disks=SimpleNamespace(add_to=lambda members: members.append("with its disk")),
         slices=SimpleNamespace(clock_problem="its clock was set"),
         import_problems=SimpleNamespace(notes=lambda: iter(["a cannot import the jobs of shop: ValueError"])),
     )
@@ -125,6 +126,7 @@ def test_the_status_names_the_problems_of_this_node() -> None:
             open_access_warning("0.0.0.0:8400", token_required=False),
         ],
         "note_codes": ["no_leader", "slices_stopped", "import_failed", "open_access"],
+        "members": ["with its disk"],
     }
     node.settings.http, node.slices.clock_problem, node.import_problems.notes = "127.0.0.1:8400", "", lambda: iter(())
     assert NodeApi(node).status() == {"notes": ["no leader"], "note_codes": ["no_leader"]}

@@ -167,6 +167,9 @@ class SimDependencies(NodeDependencies):
     def disk(self) -> Disk:
         return BootDisk(self._process)
 
+    def disk_use(self) -> None:
+        """Return None. The numbers of this machine's disk would make the simulation unrepeatable."""
+
     def slice_disk(self) -> Disk:
         return BootDisk(self._process)
 
