@@ -233,12 +233,26 @@ def _attempt(attempt: AttemptView) -> str:
 @named("run_id", metavar="RUN")
 @click.option("-f", "--follow", is_flag=True, help="Print new output until the run ends.")
 @click.option("--attempt", type=int, metavar="N", help="Number of the attempt.  [default: the newest]")
+@click.option("--lines", metavar="RANGE", help="Only these lines, like 38, 30-40 or 30-.")
+@click.option("--grep", metavar="TEXT", help="Only the lines that show TEXT, in any case, with their numbers.")
 @common()
-def logs(run_id: str, follow: bool, attempt: int | None) -> None:
-    """Print the output of a run."""
+def logs(run_id: str, follow: bool, attempt: int | None, lines: str | None, grep: str | None) -> int:
+    """Print the output of a run.
+
+    Exit codes with --lines or --grep: 0 found, 3 not found, 5 a part of the output is out of reach.
+    """
+    from peercron.cli.history.log_lines import line_range, print_lines, print_matches
     from peercron.cli.run_output import print_output
 
-    print_output(options_of(), run_id, follow=follow, attempt=attempt)
+    if lines is None and grep is None:
+        print_output(options_of(), run_id, follow=follow, attempt=attempt)
+        return OK
+    if follow:
+        raise click.UsageError("--follow cannot be combined with --lines or --grep")
+    numbers = line_range("1-" if lines is None else lines)
+    if grep is None:
+        return print_lines(options_of(), run_id, attempt or 0, numbers)
+    return print_matches(options_of(), run_id, attempt or 0, numbers, grep)
 
 
 @run.command()

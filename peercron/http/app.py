@@ -29,6 +29,7 @@ from peercron.http.interfaces import (
     STATE_FEED,
 )
 from peercron.http.origin_and_host_checks import reject_cross_origin
+from peercron.http.outputs.recent import RECENT_OUTPUTS, RecentOutputs
 from peercron.http.polled_results import REUSED_RESULTS
 from peercron.http.request_parameters import Handler, Route, allows_stale, check_names
 from peercron.http.response import LAST_CHANGES, LastChanges, add_headers
@@ -83,6 +84,7 @@ def make_app(
     app[BACKGROUND] = background
     app[LOCK_WAITERS] = LockWaiters(node, app[CLOCK])
     app[QUEUE_WAITERS] = WaitersByQueue(node, app[CLOCK])
+    app[RECENT_OUTPUTS] = RecentOutputs()
     app[LAST_CHANGES] = LastChanges()
     app[STATE_FEED] = StateFeed()
     app[METRICS_REGISTRY] = MetricsRegistry()

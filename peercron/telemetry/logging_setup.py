@@ -33,7 +33,7 @@ _REPEATING = (
     "peercron.net.acceptor",
     "peercron.consensus.transport",
     "peercron.daemon.loopback_hostname",
-    "peercron.http.routes.run_logs",
+    "peercron.http.outputs.sources",
     "peercron.http.connection_limits",
 )
 

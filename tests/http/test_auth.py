@@ -46,6 +46,7 @@ ROUTES_BY_SCOPE = {
         | GET /v1/queues | GET /v1/queues/{namespace}/{name} | GET /v1/queues/{namespace}/{name}/items
         | GET /v1/queues/{namespace}/{name}/items/{id}/result
         | GET /v1/queues/{namespace}/{name}/items/{id} | GET /v1/runs | GET /v1/runs/{id} | GET /v1/runs/{id}/log
+        | GET /v1/runs/{id}/log/lines | GET /v1/runs/{id}/log/matches
         | GET /v1/runs/{id}/payload | GET /v1/flows | GET /v1/flows/{id}
         | GET /v1/alerts | GET /v1/channels | GET /v1/workers | GET /v1/workers/{name} | GET /v1/runs/{id}/shards
         | GET /v1/overview | GET /v1/overview/jobs | GET /v1/overview/slots

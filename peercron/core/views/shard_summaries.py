@@ -14,6 +14,7 @@ from peercron.core.placement.shard_actions import live_shards, member_of_shard
 from peercron.core.queries.disconnected_attempts import is_disconnected
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.reasons import parts_of, words
+from peercron.core.terminal_text import last_shown_line, rows_from_end
 from peercron.core.views.name_lists import NAMES_SHOWN
 
 if TYPE_CHECKING:
@@ -93,8 +94,7 @@ def last_unindented_line(output: str) -> str:
     >>> last_unindented_line("start\njava.io.IOException: disk full\n\tat Main.run(Main.java:7)\n\n")
     'java.io.IOException: disk full'
     """
-    lines = [line for line in reversed(output.splitlines()) if line.strip()]
-    return next((line for line in lines if not line[0].isspace()), lines[0] if lines else "").strip()
+    return next((row for row in rows_from_end(output) if not row[0].isspace()), "").strip() or last_shown_line(output)
 
 
 def _failures(

@@ -29,7 +29,16 @@ from peercron.execution.output import split_tail
 from peercron.http.auth import authorize_again, forwarded_credentials
 from peercron.http.disconnects import is_disconnected
 from peercron.http.interfaces import CERTIFICATES, PEERS, node_of
-from peercron.http.outputs.stored import FORWARDED, LOG_SOURCE, Missing, is_live, marked_tail, output_path, read_chunk
+from peercron.http.outputs.stored import (
+    FORWARDED,
+    LOG_SOURCE,
+    Missing,
+    forwarded_query,
+    is_live,
+    marked_tail,
+    output_path,
+    read_chunk,
+)
 from peercron.node.workers.output_reads import READ_S
 from peercron.units import counted
 from peercron.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX
@@ -92,6 +101,8 @@ class WorkerLog:
         #: The other member that has answered last.
         self._source: Member | None = None
         self._was_live = False
+        #: Why `chunks` had to end with the tail or a note. None: it has not.
+        self.missing: Missing | None = None
 
     async def next_piece(self) -> bytes | Absent:
         # First check whether the attempt is live, then read. In the other order, its last output could be missed.
@@ -154,7 +165,7 @@ class WorkerLog:
                 asyncio.timeout(MEMBER_S),
                 request.app[PEERS].get(
                     url_of(self._node, member, f"/v1/runs/{quote(self._run.id, safe='')}/log"),
-                    params={**request.query, "attempt": self._attempt.n, "offset": self._offset},
+                    params=forwarded_query(request, self._attempt.n, self._offset),
                     headers={FORWARDED: self._node.name, **forwarded_credentials(request)},
                     ssl=certificates.current.http_client if certificates else True,
                 ) as response,
@@ -180,6 +191,7 @@ class WorkerLog:
         run, offset, cause = find_run(self._node.state, self._run.id) or self._run, self._offset, self._cause(absent)
         attempt = next((each for each in run.attempts if each.token == self._attempt.token), self._attempt)
         before, text = split_tail(attempt.output_tail)
+        self.missing = Missing(cause, elsewhere=absent is Absent.SOURCE)
         may_have_written = attempt.state in {*LIVE_ATTEMPT_STATES, AttemptState.LOST} or is_one_of_many(run)
         if not offset and (text or absent is Absent.FILE or not may_have_written):
             return marked_tail(attempt, Missing(cause, elsewhere=False)).encode()

@@ -31,6 +31,12 @@ class Missing(NamedTuple):
     elsewhere: bool
 
 
+def forwarded_query(request: web.Request, attempt: int, offset: int) -> dict[str, str]:
+    """Return the query with which another node is asked for an output. Nodes of every release know its parameters."""
+    kept = {name: request.query[name] for name in ("consistency", "follow") if name in request.query}
+    return {**kept, "attempt": str(attempt), "offset": str(offset)}
+
+
 def output_path(request: web.Request, run: Run, token: int) -> Path | None:
     """Return the path of an attempt's output file, or None if there is no such file.
 
@@ -45,14 +51,20 @@ def output_path(request: web.Request, run: Run, token: int) -> Path | None:
     return archived if archived.is_file() else None
 
 
+def is_cut(attempt: Attempt) -> bool:
+    """Return whether the tail in the replicated state is only the end of the output."""
+    before, text = split_tail(attempt.output_tail)
+    # Release 0.2.0 cut long outputs without marking them. So treat a text of about the maximum length as cut.
+    return bool(before) or len(text.encode()) > OUTPUT_TAIL_BYTES_MAX - 4
+
+
 def marked_tail(attempt: Attempt, missing: Missing) -> str:
     """Return the end of the output, which the replicated state keeps. If output is missing, the first line says why."""
     before, text = split_tail(attempt.output_tail)
     if before:
         part = counted(before, "byte before this is", "bytes before this are")
         return f"... {part} missing: {missing.cause} ...\n{text}"
-    # Release 0.2.0 cut long outputs without marking them. So treat a text of about the maximum length as cut.
-    if len(text.encode()) > OUTPUT_TAIL_BYTES_MAX - 4:
+    if is_cut(attempt):
         return f"... the output before this is missing: {missing.cause} ...\n{text}"
     if not text and missing.elsewhere and attempt.state is AttemptState.LOST:
         return f"... the output is missing: {missing.cause} ...\n"

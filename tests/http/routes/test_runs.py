@@ -18,7 +18,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.errors import Refused
 from peercron.execution.output import text_tail
 from peercron.http.interfaces import PEERS
-from peercron.http.routes import run_logs
+from peercron.http.outputs import sources
 from tests.client.refused_addresses import REFUSING
 from tests.core.builders import run_row
 from tests.http.conftest import NOW_MS, Answer, Site, StartSite
@@ -274,15 +274,15 @@ async def test_an_output_that_is_removed_while_it_is_sent_is_not_complete(
     await site.put_job()
     run = await site.run_job()
     output(site, run["attempts"][0]["token"], b"one\ntwo\n")
-    monkeypatch.setattr(run_logs, "CHUNK_BYTES", 4)
-    read_chunk = run_logs.read_chunk
+    monkeypatch.setattr(sources, "CHUNK_BYTES", 4)
+    read_chunk = sources.read_chunk
 
     def read_and_remove(path: Path, offset: int, size: int) -> bytes:
         chunk = read_chunk(path, offset, size)
         path.unlink(missing_ok=True)
         return chunk
 
-    monkeypatch.setattr(run_logs, "read_chunk", read_and_remove)
+    monkeypatch.setattr(sources, "read_chunk", read_and_remove)
     with pytest.raises(aiohttp.ClientPayloadError):
         await site.get(url_of(run["id"], "/log"))
 

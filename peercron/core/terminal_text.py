@@ -1,0 +1,165 @@
+"""Turns the output of a program into the text that a reader sees: no escape sequences, nothing that was overwritten.
+
+Only a line feed ends a line, so line numbers are those of `sed` and `grep`. Within a line, the cursor moves as on a
+terminal. A move to another row begins a new row of the same line, because a log must not lose what was written before.
+The dashboard follows the same rules in `http/ui/log/parser.js`, and a test compares the two.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Iterator
+from typing import Final
+
+#: A title, a hyperlink or an image that is longer, or that its line does not terminate, is shown as text.
+STRING_CHARS_MAX: Final = 4_096
+#: A terminal would have wrapped a longer row. So nothing in it is overwritten.
+COLUMNS_MAX: Final = 1_000
+TAB_COLUMNS: Final = 8
+
+#: Control characters, other line ends, and changes of the direction of text.
+_CONTROLS: Final = r"\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069"
+_CONTROL: Final = re.compile(f"[{_CONTROLS}]")
+_TOKEN: Final = re.compile(
+    rf"(?P<text>[^{_CONTROLS}]+)"
+    r"|\x1b\[(?P<parameters>[0-?]{0,256})(?P<command>[ -/]{0,8}[@-~])?"
+    rf"|\x1b[\]PX^_][^\x07\x1b\n]{{0,{STRING_CHARS_MAX}}}(?:\x07|\x1b\\)"
+    r"|\x1b[ -/]{0,4}[0-~]"
+    r"|.",
+    re.DOTALL,
+)
+_COLOUR: Final = re.compile(r"\x1b\[[0-9;:]{0,256}m")
+_NUMBERS: Final = re.compile("([0-9]*)[0-9;]*")
+#: These leave the row. So does the start of a string that is shown as text, which must not overwrite anything.
+_LEAVING: Final = frozenset({"\v", "\f", *(f"\x1b{final}" for final in "8DEMc]PX^_")})
+#: The commands of control sequences that leave the row.
+_LEAVING_COMMANDS: Final = frozenset("ABEFHLMSTdefru")
+
+
+def shown_line(line: str) -> str:
+    r"""Return the text that a line shows. Line feeds separate its rows, if it has several.
+
+    >>> shown_line("\x1b[31m10 %\r100 %\x1b(B\x1b[m \x1b]8;;file:///a\x07done\x1b]8;;\x07")
+    '100 % done'
+    """
+    # Most lines have only colours. A sequence that is not complete leaves its ESC behind, and takes the long way.
+    if not _CONTROL.search(plain := _COLOUR.sub("", line)):
+        return plain.rstrip(" ")
+    screen = _Line()
+    for token in _TOKEN.finditer(line):
+        if token["text"]:
+            screen.write(token["text"])
+        elif token["command"]:
+            if numbers := _NUMBERS.fullmatch(token["parameters"]):
+                screen.obey(token["command"], int(numbers[1] or 0))
+        else:
+            screen.control(token[0])
+    return screen.text()
+
+
+def rows_from_end(output: str) -> Iterator[str]:
+    """Yield the rows that an output shows, from the last to the first. Blank ones are left out."""
+    for line in reversed(output.split("\n")):
+        yield from (row for row in reversed(shown_line(line).split("\n")) if row.strip())
+
+
+def last_shown_line(output: str) -> str:
+    r"""Return the last row of an output that is not blank, without its indentation.
+
+    >>> last_shown_line("start\n\x1b[1;31mFATAL\x1b[0m disk full\r\n\x1b[?25h\n")
+    'FATAL disk full'
+    """
+    return next(rows_from_end(output), "").strip()
+
+
+def _columns_of(character: str) -> int:
+    if unicodedata.category(character) in ("Mn", "Me", "Cf"):
+        return 0
+    return 2 if unicodedata.east_asian_width(character) in "WF" else 1
+
+
+class _Line:
+    """The rows of one line, and the cursor in the last of them."""
+
+    def __init__(self) -> None:
+        self._rows: list[str] = []
+        #: One text for each column. The second column of a wide character is empty.
+        self._cells: list[str] = []
+        self._column = 0
+        #: False: the column that a terminal would have is unknown. The row then only grows.
+        self._is_placed = True
+
+    def text(self) -> str:
+        self._leave_row()
+        return "\n".join(self._rows)
+
+    def write(self, text: str) -> None:
+        cells = self._cells
+        cells += " " * (self._column - len(cells))
+        if text.isascii():
+            cells[self._column : self._column + len(text)] = text
+            self._column += len(text)
+        else:
+            for character in text:
+                columns = _columns_of(character)
+                if columns or not self._column:
+                    cells[self._column : self._column + (columns or 1)] = (character, "")[: columns or 1]
+                    self._column += columns or 1
+                else:
+                    cells[self._column - 1] += character
+        self._is_placed = self._is_placed and len(cells) <= COLUMNS_MAX
+
+    def control(self, token: str) -> None:
+        if token == "\r":
+            self._move_to(0, is_absolute=True)
+        elif token == "\b":
+            self._move_to(self._column - 1)
+        elif token == "\t":
+            self._column += TAB_COLUMNS - self._column % TAB_COLUMNS
+        elif token in _LEAVING:
+            self._leave_row()
+
+    def obey(self, command: str, number: int) -> None:
+        count = min(number or 1, COLUMNS_MAX)
+        if command in _LEAVING_COMMANDS:
+            self._leave_row()
+        elif command in ("G", "`"):
+            self._move_to(count - 1, is_absolute=True)
+        elif command in ("C", "a"):
+            self._move_to(self._column + count)
+        elif command == "D":
+            self._move_to(self._column - count)
+        elif self._is_placed:
+            self._edit(command, number, count)
+
+    def _edit(self, command: str, number: int, count: int) -> None:
+        cells, column = self._cells, self._column
+        if command in ("K", "J") and number == 0:
+            del cells[column:]
+        elif command == "K" and number == 1:
+            cells[: column + 1] = " " * min(column + 1, len(cells))
+        elif command == "K" and number == 2:
+            cells.clear()
+        elif command == "X":
+            cells[column : column + count] = " " * len(cells[column : column + count])
+        elif command == "P":
+            del cells[column : column + count]
+        elif command == "@" and column < len(cells):
+            cells[column:column] = " " * count
+            if len(cells) > COLUMNS_MAX:
+                self._leave_row()
+
+    def _move_to(self, column: int, *, is_absolute: bool = False) -> None:
+        if column > COLUMNS_MAX:
+            self._leave_row()
+        elif self._is_placed or (column >= self._column and not is_absolute):
+            self._column = max(0, column)
+        else:
+            self._leave_row()
+            self._column, self._is_placed = column if is_absolute else 0, is_absolute
+
+    def _leave_row(self) -> None:
+        if row := "".join(self._cells).rstrip(" "):
+            self._rows.append(row)
+        self._cells, self._column, self._is_placed = [], 0, False
