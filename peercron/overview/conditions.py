@@ -12,7 +12,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState
-from peercron.core.queries.packed_runs import has_outcome
+from peercron.core.queries.packed_runs import quoted_outcome
 from peercron.core.queries.runs import last_entry
 from peercron.core.queries.streaks import problem_of
 from peercron.node.cooperative_iteration import iterate_cooperatively
@@ -22,6 +22,7 @@ FAILING_KINDS: Final = frozenset({ProblemKind.FAILED, ProblemKind.MISSED})
 OVERDUE_KINDS: Final = frozenset(
     {ProblemKind.LATE, ProblemKind.LONG, ProblemKind.NO_SUCCESS, ProblemKind.STALLED, ProblemKind.FLOW_LATE}
 )
+_OF_OUTCOMES: Final = {b'"succeeded"': Condition.SUCCEEDED, b'"cancelled"': Condition.CANCELLED}
 _BAD_OUTCOMES: Final = (*FAILURES, RunState.MISSED)
 
 
@@ -50,7 +51,8 @@ async def unwell_jobs(state: ClusterState, slow: Iterable[str]) -> Unwell:
 
 def conditions_of(state: ClusterState, job: Job, unwell: Unwell) -> list[Condition]:
     """Return all conditions that a job is in, the most urgent first. There is at least one."""
-    key, found = job.key, list[Condition]()
+    key = job.definition.key
+    found: list[Condition] = []
     if key in unwell.failing:
         found.append(Condition.FAILING)
     if key in unwell.overdue:
@@ -63,17 +65,10 @@ def conditions_of(state: ClusterState, job: Job, unwell: Unwell) -> list[Conditi
             found.append(Condition.WAITING)
     if job.paused:
         found.append(Condition.PAUSED)
-    return found or [_of_last_slot(state.ledger.get(job.uid))]
-
-
-def _of_last_slot(entries: tuple[bytes, ...] | None) -> Condition:
-    if not entries:
-        return Condition.NEW
-    if has_outcome(entries[-1], RunState.SUCCEEDED):
-        return Condition.SUCCEEDED
-    if has_outcome(entries[-1], RunState.CANCELLED):
-        return Condition.CANCELLED
-    return Condition.SKIPPED
+    if not found:
+        entries = state.ledger.get(job.uid)
+        found.append(_OF_OUTCOMES.get(quoted_outcome(entries[-1]), Condition.SKIPPED) if entries else Condition.NEW)
+    return found
 
 
 def last_error_line(state: ClusterState, job: Job) -> str:

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.history_rows import LAST_LINE_LENGTH_MAX
 from peercron.core.queries.runs import find_run
 from peercron.core.views.shard_summaries import last_unindented_line
 from peercron.text.control_characters import printable
 from peercron.text.credentials import without_run_tokens
 
-_ESCAPE: Final = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x07|\x1b\\)?|[ -/]*[0-~])")
+ERROR_LINE_LENGTH_MAX: Final = 1_000
 FAILURES: Final = frozenset({RunState.FAILED, RunState.TIMED_OUT, RunState.LOST})
 
 
@@ -23,8 +21,8 @@ def error_line(output: str) -> str:
     >>> error_line("\x1b[31mIOException: disk full\x1b[0m\n\t... 23 more\n\x1b(B\x1b[m")
     'IOException: disk full'
     """
-    line = last_unindented_line(_ESCAPE.sub("", output))
-    return printable(without_run_tokens(line)[:LAST_LINE_LENGTH_MAX], keep="\t")
+    line = last_unindented_line(output)
+    return printable(without_run_tokens(line)[:ERROR_LINE_LENGTH_MAX], keep="\t")
 
 
 def error_line_of(run: Run | None) -> str:

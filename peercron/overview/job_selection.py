@@ -24,7 +24,11 @@ from peercron.overview.job_summaries import RECENT, next_slot_of, task_text
 
 #: Number of jobs that one step examines.
 PART_JOBS: Final = 200
+#: These orders unpack a run or compute a slot for each job, so their steps are smaller.
+_SLOW_ORDERS: Final = {Order.TOOK: 5, Order.NEXT: 20}
+SORTED_AT_ONCE: Final = 5_000
 _RANKS: Final = {condition: min(rank, len(Condition) - 2) for rank, condition in enumerate(Condition)}
+_UNWELL: Final = (Condition.FAILING, Condition.OVERDUE)
 _HARMLESS: Final = (RunState.SUCCEEDED, RunState.SKIPPED, RunState.CANCELLED)
 
 #: The place of a job in an order: a number, its key, and its uid.
@@ -52,8 +56,9 @@ class Selection:
         if counts is None:
             counts = self.namespaces[namespace] = {"name": namespace, "jobs": 0, "failing": 0, "overdue": 0}
         counts["jobs"] += 1
-        counts["failing"] += Condition.FAILING in conditions
-        counts["overdue"] += Condition.OVERDUE in conditions
+        if conditions[0] in _UNWELL:
+            counts["failing"] += Condition.FAILING in conditions
+            counts["overdue"] += Condition.OVERDUE in conditions
 
 
 async def select_jobs(
@@ -61,21 +66,24 @@ async def select_jobs(
 ) -> Selection:
     """Return those of these jobs that the query selects. `uids`: None stands for all jobs."""
     words, selection = query.q.lower().split(), Selection()
-    rank_of = _ranking(state, query.order, words, now_ms)
-    async for part in iterate_cooperatively(in_parts(state.jobs if uids is None else uids, PART_JOBS)):
-        places: list[Place] = []
-        async for job in iterate_cooperatively(filter(None, map(state.jobs.get, part))):
-            namespace = job.definition.namespace
-            if query.namespace not in (None, namespace) or (words and not matches(job.definition, words)):
+    rank_of, wanted, only = _ranking(state, query.order, words, now_ms), query.condition, query.namespace
+    parts = in_parts(state.jobs if uids is None else uids, _SLOW_ORDERS.get(query.order, PART_JOBS))
+    places: list[Place] = []
+    async for part in iterate_cooperatively(parts):
+        for job in filter(None, map(state.jobs.get, part)):
+            definition = job.definition
+            if only not in (None, definition.namespace) or (words and not matches(definition, words)):
                 continue
             conditions = conditions_of(state, job, unwell)
             for condition in conditions:
                 selection.counts[condition] += 1
-            if query.condition is None or query.condition in conditions:
-                selection.count(namespace, conditions)
-                places.append((rank_of(job, conditions[0]) if rank_of else selection.matched, job.key, job.uid))
-        if places:
+            if wanted is None or wanted in conditions:
+                selection.count(definition.namespace, conditions)
+                places.append((rank_of(job, conditions[0]) if rank_of else selection.matched, definition.key, job.uid))
+        if len(places) >= SORTED_AT_ONCE:
             selection.parts.append(sorted(places))
+            places = []
+    selection.parts.append(sorted(places))
     return selection
 
 

@@ -46,7 +46,7 @@ async def problems_since(
     shown = await _first_causes(groups, query)
     usual = await usual_of(node, [cause.text for cause in shown if cause.kind == ProblemKind.LONG])
     problems = []
-    for cause in shown:
+    async for cause in iterate_cooperatively(shown):
         cases = groups.by_cause[cause]
         named = await _first_cases(cases, JOBS_OF_ONE_MAX if query.id else JOBS_NAMED)
         problems.append(await group_view(node.state, cause, cases, named, usual))

@@ -35,7 +35,7 @@ def list_alerts() -> int:
         Column("SINCE", lambda row: format_instant(row["since"], options)),
         Column("TIMES", lambda row: str(row["count"])),
         Column("TOLD", lambda row: ",".join([*row["told"], *[f"{name} soon" for name in row["waiting"]]]) or "nobody"),
-        Column("WHY", lambda row: row["reason"] or "–"),
+        Column("WHY", lambda row: ": ".join(filter(None, [row["reason"], row.get("last_line")])) or "–"),
         Column("RUN", lambda row: row["run"] or "–", wide=True),
     )
     print_rows(options, alerts, columns, name="subject")

@@ -10,12 +10,14 @@ import click
 from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.history.ended_runs import print_missing
 from peercron.cli.history.since_option import instant_text, local_now, since_option
-from peercron.cli.options import common, options_of
+from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import print_message, print_record, print_rows, print_table, short_name
+from peercron.errors import PeercronError
 from peercron.units import counted
 
 if TYPE_CHECKING:
     from peercron.api.history import Report, ReportTrouble
+    from peercron.api.problems import Problems
 
 #: Without --since, the report starts at this hour of yesterday.
 EVENING = 18
@@ -50,6 +52,9 @@ def report(since: str | None) -> int:
                 for row in troubles
             ]
             print_table(["WHAT", "NAME", "AT", "WHY", REPAIR], rows, options, whole=REPAIR)
+        if sum(row["what"] == "failed" and row["wrong"] for row in troubles) > 1:
+            for line in _shared_errors(options, answer["since"]):
+                print_message(options, line)
         if answer["more"]:
             print_message(
                 options,
@@ -62,6 +67,21 @@ def report(since: str | None) -> int:
         print_record(options, answer, ())
     print_missing(answer["missing"], options)
     return DEGRADED if answer["wrong"] else OK
+
+
+def _shared_errors(options: Options, since: str) -> list[str]:
+    """Return a line for each error with which several jobs are failing."""
+    try:
+        found: Problems = options.get("/v1/problems", since=since)
+    except PeercronError:  # a node of release 0.3.0 cannot tell, and the table is complete without these lines
+        return []
+    lines = []
+    for problem in found["problems"]:
+        if problem["job_count"] > 1 and problem["last_line"]:
+            names = [short_name(job["key"]) for job in problem["jobs"]]
+            named = ", ".join(names) + ", …" * (len(names) < problem["job_count"])
+            lines.append(f"{problem['job_count']} jobs ({named}) fail with the same error: {problem['last_line']}")
+    return lines
 
 
 def _yesterday_evening(now: datetime) -> datetime:

@@ -178,7 +178,12 @@ def id_of_packed(job_uid: str, packed: bytes) -> str:
 
 def has_outcome(packed: bytes, outcome: RunState) -> bool:
     """Return whether a packed ledger entry has this outcome. This does not unpack the entry."""
-    return packed.split(b",", 3)[2] == f'"{outcome}"'.encode()
+    return quoted_outcome(packed) == f'"{outcome}"'.encode()
+
+
+def quoted_outcome(packed: bytes) -> bytes:
+    """Return the outcome of a packed ledger entry as JSON. This does not unpack the entry."""
+    return packed.split(b",", 3)[2]
 
 
 def is_skipped_request(packed: bytes) -> bool:

@@ -78,3 +78,13 @@ def test_last_evening_began_before_the_clocks_changed_in_the_night() -> None:
     evening = activity_report._yesterday_evening(now)
     assert evening.isoformat() == "2026-10-24T18:00:00+02:00"
     assert activity_report.local_text(evening.isoformat(), now) == "18:00"
+
+
+def test_a_report_names_the_jobs_that_fail_with_the_same_error(shell: Shell) -> None:
+    for name, line in (("a", "no login"), ("b", "disk full"), ("c", "no login")):
+        shell.ok("job", "add", name, "--shell", "true")
+        run_id = shell.json("job", "run", name)["id"]
+        shell.node_does(shell.node.finish_attempt(run_id, line, 1))
+    shared = [line for line in shell("report", *SINCE).output.splitlines() if "same error" in line]
+    assert shared == ["2 jobs (a, c) fail with the same error: no login"]
+    assert "exit code 1: disk full" in shell("alert", "list").stdout
