@@ -29,6 +29,7 @@ class Status(TypedDict):
     note_codes: a stable name for each of the notes, in the same order
     workers: counts by group; only in GET /v1/status and /v1/overview; missing if the cluster has no workers
     scopes: what the sender of the request may do; only in GET /v1/status
+    caller: the sender of the request, such as "token ops"; empty: it needed no token; only in GET /v1/status
     """
 
     cluster: str
@@ -51,6 +52,7 @@ class Status(TypedDict):
     members: list[MemberView]
     workers: NotRequired[WorkerSummary]
     scopes: NotRequired[list[ValueOf[Scope]]]
+    caller: NotRequired[str]
 
 
 class Digest(TypedDict):

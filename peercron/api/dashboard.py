@@ -32,3 +32,11 @@ FILE: Final = Endpoint[NoQuery, NotJson](
     responses={200: Content(kinds=dict.fromkeys(CONTENT_TYPES.values(), TEXT), headers=("ETag",)), 304: _KNOWN},
     headers=("Known-ETag",),
 )
+MODULE: Final = Endpoint[NoQuery, NotJson](
+    "openModule",
+    "GET",
+    "/ui/{folder:[a-z_]+}/{file:[a-z_]+[.]js}",
+    None,
+    responses={200: Content(kinds={CONTENT_TYPES["js"]: TEXT}, headers=("ETag",)), 304: _KNOWN},
+    headers=("Known-ETag",),
+)

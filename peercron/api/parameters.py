@@ -33,6 +33,7 @@ PATH: Final[Mapping[str, Mapping[str, Any]]] = MappingProxyType(
         "name": text("a name", pattern=f"^{NAME}$"),
         "key": text("a key; a slash may be sent as / or as %2F", minLength=1, maxLength=KEY_BYTES_MAX),
         "file": text("a file of the dashboard"),
+        "folder": text("name of a folder of the dashboard"),
         "id": text("id of a run; its slash may be sent as / or as %2F", minLength=1),
     }
 )

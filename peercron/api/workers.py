@@ -146,7 +146,7 @@ class ImportBody(JsonObject):
     ]
 
 
-class SkippedJob(TypedDict):
+class SkippedImport(TypedDict):
     """A job that an import has left as it is, because it has another owner."""
 
     job: str
@@ -160,7 +160,7 @@ class Imported(TypedDict):
     """
 
     changed: Count
-    skipped: list[SkippedJob]
+    skipped: list[SkippedImport]
 
 
 class RemoveOfflineBody(JsonObject):

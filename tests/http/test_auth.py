@@ -36,7 +36,7 @@ STATE = "/v1/state/default/k"
 ROUTES_BY_SCOPE = {
     "": """
         GET /livez | GET /readyz | GET /openapi.json | POST /v1/hooks/{name} | POST /v1/runs/{id}:checkpoint
-        | GET / | GET /ui/{file} | GET /v1/workers:connect
+        | GET / | GET /ui/{file} | GET /ui/{folder}/{file} | GET /v1/workers:connect
     """,
     "read": """
         GET /metrics | GET /v1/calendars | GET /v1/calendars/{name} | GET /v1/clients | GET /v1/digest | GET /v1/doctor

@@ -107,7 +107,8 @@ class Walk:
 async def read_views(walk: Walk) -> None:
     await walk.each("""
         GET /
-        GET /ui/alerts_view.js
+        GET /ui/main.js
+        GET /ui/lib/dom.js
         GET /livez
         GET /readyz
         GET /metrics

@@ -27,6 +27,9 @@ FLAGS = (
     *("--no-proxy-server", "--remote-debugging-port=0", "--remote-debugging-address=127.0.0.1"),
 )
 
+KEY_CODES = {"Backspace": 8, "Tab": 9, "Enter": 13, "Escape": 27, " ": 32, "PageUp": 33, "PageDown": 34, "End": 35}
+KEY_CODES |= {"Home": 36, "ArrowLeft": 37, "ArrowUp": 38, "ArrowRight": 39, "ArrowDown": 40}
+
 #: With the mouse, returns the point at which the element can be pressed, or null if the element is missing or covered.
 #: With the keyboard, gives the element the focus, or returns null if the tab key does not reach it.
 PLACE = """(element, byKeyboard) => {
@@ -140,14 +143,15 @@ class Page:
     async def click(self, selector: str, text: str = "") -> None:
         """Press an element as a person does: with the mouse at its centre, or with the keyboard.
 
-        `text`: choose the element with this text among those that match.
+        `text`: choose the visible element with this text or label among those that match.
         """
         found = (
-            f"[...document.querySelectorAll({selector!r})].find((one) => one.innerText.includes({json.dumps(text)}))"
+            f"[...document.querySelectorAll({selector!r})]"
+            f".find((one) => one.checkVisibility() && (one.textContent + one.ariaLabel).includes({json.dumps(text)}))"
         )
         place = await self.wait(f"({PLACE})({found}, {json.dumps(self.by_keyboard)})")
         if self.by_keyboard:
-            await (self.press(" ", 32) if place["box"] else self.press("Enter", 13))
+            await self.press(" " if place["box"] else "Enter")
             return
         await self.tell("Input.dispatchMouseEvent", type="mouseMoved", x=place["x"], y=place["y"])
         place = await self.wait(f"({PLACE})({found}, false)")  # the page may have changed before the mouse was there
@@ -155,11 +159,31 @@ class Page:
             where = {"x": place["x"], "y": place["y"]}
             await self.tell("Input.dispatchMouseEvent", type=kind, button="left", clickCount=1, **where)
 
-    async def press(self, key: str, code: int) -> None:
-        """Press a key. `code`: its number in the browser, such as 9 for Tab and 13 for Enter."""
-        text = {"text": "\r"} if key == "Enter" else {}
-        for kind in ("keyDown", "keyUp"):
-            await self.tell("Input.dispatchKeyEvent", type=kind, key=key, code=key, windowsVirtualKeyCode=code, **text)
+    async def press(self, *keys: str, control: bool = False, shift: bool = False) -> None:
+        """Press keys, one after another: characters, or names such as "Enter", "Tab" and "ArrowDown"."""
+        for key in keys:
+            text = {"Enter": "\r"}.get(key, key if len(key) == 1 and not control else "")
+            code = KEY_CODES.get(key) or (ord(key.upper()) if key.isalnum() else 0)
+            event = {"key": key, "windowsVirtualKeyCode": code, "modifiers": 2 * control + 8 * shift}
+            await self.tell("Input.dispatchKeyEvent", type="keyDown", text=text, **event)
+            await self.tell("Input.dispatchKeyEvent", type="keyUp", **event)
+
+    async def fill(self, selector: str, text: str) -> None:
+        """Replace the text of a field: go there with the mouse or the keyboard, select all, and type."""
+        if self.by_keyboard:
+            await self.wait(f"({PLACE})(document.querySelector({selector!r}), true)")
+        else:
+            await self.click(selector)
+        await self.press("a", control=True)
+        await (self.tell("Input.insertText", text=text) if text else self.press("Backspace"))
+
+    async def choose(self, selector: str, label: str) -> None:
+        """Choose an option of a `select` with the arrow keys. A headless browser does not open its list."""
+        field = f"document.querySelector({selector!r})"
+        await self.wait(f"({PLACE})({field}, true)")
+        labels = await self.look(f"[...{field}.options].map((option) => option.text)")
+        steps = labels.index(label) - await self.look(f"{field}.selectedIndex")
+        await self.press(*["ArrowDown" if steps > 0 else "ArrowUp"] * abs(steps))
 
     async def resize(self, width: int, height: int, *, dark: bool = False) -> None:
         """Change the size of the screen, and whether the user prefers dark colours."""

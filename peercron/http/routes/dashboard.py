@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import zlib
 from dataclasses import dataclass
 from importlib import resources
 from typing import Final
@@ -31,6 +32,7 @@ SECURITY_POLICY: Final = "; ".join(
 class DashboardFile:
     content_type: str
     body: bytes
+    deflated: bytes
     etag: str
 
 
@@ -55,12 +57,20 @@ DASHBOARD_FILES: web.AppKey[DashboardFiles] = web.AppKey("dashboard_files", Dash
 
 
 def _read_files() -> dict[str, DashboardFile]:
-    folder = resources.files("peercron.http").joinpath("ui")
+    root = resources.files("peercron.http").joinpath("ui")
+    paths = {path.name: path for path in root.iterdir()}
+    for folder in root.iterdir():
+        if folder.is_dir():
+            paths |= {f"{folder.name}/{path.name}": path for path in folder.iterdir()}
     files = {}
-    for path in folder.iterdir():
-        content_type = api.CONTENT_TYPES.get(path.name.rpartition(".")[2])
-        if content_type is not None:
-            files[path.name] = DashboardFile(content_type, body := path.read_bytes(), content_etag(body))
+    for name, path in paths.items():
+        content_type = api.CONTENT_TYPES.get(name.rpartition(".")[2])
+        if content_type is None:
+            continue
+        body = path.read_bytes()
+        if name == "index.html":  # the style sheet reaches only icons that are a part of the page
+            body = body.replace(b"<!-- icons.svg -->", paths["icons.svg"].read_bytes())
+        files[name] = DashboardFile(content_type, body, zlib.compress(body, 9), content_etag(body))
     return files
 
 
@@ -76,6 +86,12 @@ async def file(request: web.Request, _: NoQuery) -> web.Response:
     return await _send_file(request, request.match_info["file"])
 
 
+@serves_response(api.MODULE)
+async def module(request: web.Request, _: NoQuery) -> web.Response:
+    """Read a script of the dashboard from one of its folders."""
+    return await _send_file(request, f"{request.match_info['folder']}/{request.match_info['file']}")
+
+
 async def _send_file(request: web.Request, name: str) -> web.Response:
     found = await request.app[DASHBOARD_FILES].get(name)
     if found is None:
@@ -84,6 +100,8 @@ async def _send_file(request: web.Request, name: str) -> web.Response:
     response.headers["Content-Security-Policy"] = SECURITY_POLICY
     response.headers["Referrer-Policy"] = "no-referrer"
     response.headers["Vary"] = "Accept-Encoding"
-    if response.status == 200:
-        response.enable_compression()  # compression makes the files three times smaller
+    if response.status == 200 and "deflate" in request.headers.get("Accept-Encoding", "").lower():
+        response.body, response.headers["Content-Encoding"] = found.deflated, "deflate"
+    elif response.status == 200:
+        response.enable_compression()  # if the client accepts another encoding
     return response

@@ -12,7 +12,7 @@ from peercron.api.field_types import DurationOrSeconds, millis
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.core.views.workers import worker_summary
 from peercron.errors import ConfigError, Problem
-from peercron.http.auth import scopes_of
+from peercron.http.auth import caller_of, scopes_of
 from peercron.http.commit import commit
 from peercron.http.endpoints import serves, serves_response
 from peercron.http.interfaces import node_of
@@ -25,7 +25,7 @@ from peercron.wire.snapshot import DIGEST_BYTES, content, freeze
 @serves(api.STATUS)
 async def status(request: web.Request, _: NoQuery) -> api.Status:
     """Read the status of the cluster as this node sees it. Works without a leader."""
-    return status_with_workers(node_of(request)) | {"scopes": list(scopes_of(request))}
+    return status_with_workers(node_of(request)) | {"scopes": list(scopes_of(request)), "caller": caller_of(request)}
 
 
 def status_with_workers(node: NodePort) -> api.Status:

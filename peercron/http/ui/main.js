@@ -1,194 +1,114 @@
-// Starts the page: selects the view for the address, and draws the header, notices and dialogs that all views share.
+// Starts the page: opens the view for the address, and draws it with the parts that all views share.
 
-import { draw, granted, h, quiet } from "./dom.js";
-import { token } from "./access_token.js";
-import { part, Problem, write } from "./api.js";
-import { Live } from "./updates.js";
-import { access } from "./access_view.js";
-import { alerts } from "./alerts_view.js";
-import { banner, head, health } from "./header.js";
-import { cluster } from "./cluster_view.js";
-import { flow, flows } from "./flows_view.js";
-import { editor } from "./job_editor.js";
-import { job } from "./job_view.js";
-import { jobs } from "./jobs_view.js";
-import { logs } from "./logs_view.js";
-import { run, runs } from "./runs_view.js";
-import { locks, queue, queues } from "./locks_and_queues_view.js";
-import { keys, namespaces } from "./shared_state_view.js";
-import { timeline } from "./timeline_view.js";
-import { events } from "./events_view.js";
-import { counted, quoted, short, tick } from "./format.js";
+import { address, href } from "./lib/address.js";
+import { Problem } from "./lib/api.js";
+import { byId, draw, h } from "./lib/dom.js";
+import { live } from "./lib/live.js";
+import { rememberScrolling, restoreScrolling } from "./lib/scrolling.js";
+import { applyTheme } from "./lib/theme.js";
+import { alarms } from "./parts/alarms.js";
+import { linkButton } from "./parts/buttons.js";
+import { ask } from "./parts/dialog.js";
+import { listenToKeys } from "./parts/keyboard.js";
+import { head } from "./parts/layout.js";
+import { navigation, titleSign } from "./parts/navigation.js";
+import { askForToken } from "./parts/sign_in.js";
+import { empty, failure, skeleton } from "./parts/states.js";
+import { VIEWS } from "./views.js";
 
-const NOTICE_MS = 9000;
-const PAGES = { "": "Jobs", runs: "Runs", timeline: "Timeline", flows: "Flows", locks: "Locks", queues: "Queues", state: "State", events: "Events", alerts: "Alerts", cluster: "Cluster", access: "Access" };
-/** First part of the address -> its view. */
-const VIEWS = {
-  "": jobs, job, new: (ui) => editor(ui, ""), edit: editor, clone: (ui, name) => editor(ui, name, true), cluster, runs, run, logs, timeline, alerts, access, flows, flow, locks, queues, queue, state: (ui, name) => (name ? keys(ui, name) : namespaces(ui)), events,
-};
+/** The last view stays for this time while the next one loads. Then a skeleton takes its place. */
+const SKELETON_MS = 300;
+/** After this time the scripts of all views are loaded, so that each opens also when the node no longer answers. */
+const PRELOAD_MS = 1500;
 
-const at = (id) => document.getElementById(id);
+/** The entry of the history that is open. */
+let shown = { hash: "", path: "", entry: 0, openedAt: 0, isDrawn: false };
+/** The view whose elements are in the page. @type {unknown} */
+let drawnView = null;
 
-/** Functions for the views. */
-const ui = {
-  /** Send a request and show its outcome. `line`: the command line that does the same. `then`: JSON of the response => text of the notice. */
-  act: (path, line, then, body) => ui.attempt(line, () => write(path, body), then),
-  /** Call a function that writes, and show its outcome. Returns the response, or null after an error. */
-  async attempt(line, send, then) {
-    if (live.problem) return notice("bad", line, `The node of this page does not respond, so nothing was sent.`), null;
-    try {
-      const response = await send();
-      notice("good", line, ...[then(response)].flat());
-      live.touch();
-      return response;
-    } catch (error) {
-      if (!(error instanceof Problem)) throw error;
-      if (error.status === 401) return askForToken(error), null;
-      const unknown = error.status === 504 || error.status === 0;
-      notice("bad", line, unknown ? `Outcome unknown: ${error.message}. Check the current state before you try again.` : error.message);
-      return null;
-    }
-  },
-  actOnAll(keys, verb, done) {
-    const line = `peercron job ${verb === "delete" ? "rm" : verb} ${keys.map((key) => quoted(short(key))).join(" ")}`;
-    ui.ask([h("p", { id: "question" }, `${verb[0].toUpperCase()}${verb.slice(1)} ${counted(keys.length, "job")}?`), h("p", {}, quiet(keys.map(short).join(", ")))], verb, () =>
-      ui.attempt(
-        line,
-        async () => {
-          for (const key of keys) await (verb === "delete" ? write(`/v1/jobs/${part(key)}`, undefined, { method: "DELETE" }) : write(`/v1/jobs/${part(key)}:${verb}`));
-          done();
-        },
-        () => `${verb}: ${counted(keys.length, "job")} `,
-      ),
-    );
-  },
-  /** Ask for a confirmation. `word`: the label of the button that confirms and calls `then`. */
-  ask(content, word, then) {
-    ask(`${word} ${Date.now()}`, content, [h("button", { value: "yes", class: "danger" }, word), h("button", {}, "Cancel")], (confirmed) => confirmed && then());
-  },
-  /** Like `act`, after a question that the user must confirm. */
-  confirm(question, path, line, then) {
-    const buttons = [h("button", { value: "yes", class: "danger" }, "Yes"), h("button", { autofocus: true }, "No")];
-    ask(line, [h("p", { id: "question" }, question), h("p", {}, h("code", {}, line))], buttons, (confirmed) => confirmed && ui.act(path, line, then));
-  },
-  redraw: () => redraw(),
-  tell: notice,
-};
-
-const live = new Live(redraw);
-ui.live = live;
-let isTokenDialogOpen = false;
-/** The scroll position to restore when the user has gone back to a page. */
-let goTo = 0;
-
-/** The scopes that the access token had when the view was last drawn. */
-let scopes = "";
-
-function redraw() {
-  if (scopes !== String(granted.scopes)) at("main").replaceChildren(); // draw everything again, because the new scopes allow other buttons
-  scopes = String(granted.scopes);
-  draw(at("head"), head(live, token.get() ? [h("button", { type: "button", onclick: forget }, "Forget token")] : []));
-  draw(at("banner"), banner(live));
-  if (!at("main").matches(":hover")) makeRoom();
-  const [sign, word] = live.status ? health(live.status, live.problem) : ["…", ""];
-  document.title = `${sign} ${live.view?.title || word} · ${live.status?.cluster || "peercron"}`;
-  document.body.toggleAttribute("data-cut-off", Boolean(live.problem));
-  drawView();
-  if (live.denied) askForToken(live.denied);
+async function openAddress() {
+  const { word, name } = address();
+  const path = href(word, name);
+  if (path !== shown.path && live.view?.hasDraft?.() && !(await mayDropDraft())) return;
+  rememberScrolling(shown.entry);
+  if (!history.state) history.replaceState(Math.random(), "");
+  const isSameView = path === shown.path;
+  shown = { hash: location.hash, path, entry: history.state, openedAt: performance.now(), isDrawn: false };
+  if (isSameView) return live.reload();
+  const view = await viewOf(word, name);
+  if (path !== shown.path) return;
+  live.show(view);
+  setTimeout(redraw, SKELETON_MS);
+  redraw();
 }
 
-/** Move the content below the alarms. While the pointer is over the content, do not call this: alarms then cover the content and move nothing. */
-function makeRoom() {
-  const last = at("banner").lastElementChild;
-  at("banner").style.height = last ? `${last.offsetTop + last.offsetHeight}px` : "";
+/** Ask whether to leave a view with a draft. If not, return to its address. */
+async function mayDropDraft() {
+  const text = "They are not saved, and cannot be brought back.";
+  if (await ask({ title: "Discard your changes?", text, verb: "Discard", danger: true })) return true;
+  history.pushState(shown.entry, "", shown.hash);
+  return false;
+}
+
+/**
+ * @param {string} word
+ * @param {string} name
+ * @returns {Promise<import("./lib/live.js").View>}
+ */
+async function viewOf(word, name) {
+  /** @type {(title: string, text: string, step: import("./lib/dom.js").Child) => import("./lib/live.js").View} */
+  const instead = (title, text, step) => ({
+    title,
+    load: async () => null,
+    draw: () => [head({ title }), empty({ icon: "search", title: text }, step)],
+  });
+  if (!Object.hasOwn(VIEWS, word)) return instead("Not found", "No page has this address", linkButton("Go home", "#/"));
+  const makeView = await VIEWS[word].load().catch(reportError);
+  const again = h("button", { class: "button", onclick: () => location.reload() }, "Try again");
+  return makeView ? makeView(name) : instead("Not loaded", "The node did not send this page", again);
+}
+
+function redraw() {
+  const { word } = address();
+  draw(byId("navigation"), navigation(Object.hasOwn(VIEWS, word) ? VIEWS[word].place : null));
+  draw(byId("alarms"), alarms());
+  drawView();
+  document.title = `${titleSign()}${live.view?.title ?? "…"} · ${live.status?.cluster ?? "peercron"}`;
 }
 
 function drawView() {
   const { view, data, viewProblem } = live;
-  if (!view) return;
-  const problem = viewProblem && h("p", { class: "alarm bad", key: "problem" }, h("b", {}, "✕ "), viewProblem.message);
-  draw(at("main"), problem, data !== null ? view.draw(data) : viewProblem ? null : h("p", { class: "quiet" }, "Loading …"));
-  view.drawn?.();
-  if (goTo && data !== null) window.scrollTo(0, goTo);
-  if (data !== null) goTo = 0;
-}
-
-/** Show a notice for a while. `line`: the command line that does the same as the action. */
-function notice(kind, line, ...content) {
-  const shown = h("p", { class: `notice ${kind}`, title: "click to close", onclick: () => shown.remove() }, h("b", {}, kind === "bad" ? "✕ " : "✓ "), content, h("code", {}, line));
-  at("notices").append(shown);
-  setTimeout(() => shown.remove(), NOTICE_MS);
-}
-
-/** Show a dialog, and call `done` with whether it was confirmed. */
-function ask(key, content, buttons, done) {
-  const dialog = at("asked");
-  draw(dialog, h("form", { method: "dialog", key }, content, h("div", { class: "buttons" }, buttons)));
-  dialog.returnValue = "";
-  dialog.onclose = () => done(dialog.returnValue === "yes");
-  dialog.showModal();
-}
-
-async function askForToken(problem) {
-  if (isTokenDialogOpen) return;
-  isTokenDialogOpen = true;
-  live.stop();
-  const borrowed = await token.borrow();
-  if (borrowed && borrowed !== token.get()) {
-    isTokenDialogOpen = false;
-    token.set(borrowed);
-    return live.retryWithToken();
+  const container = byId("view");
+  // Without the status, it is not known which buttons the token may use.
+  const hasData = data !== undefined && Boolean(live.status ?? live.problem);
+  if (!view || (hasData && live.isOutdated)) return;
+  if (!hasData && !viewProblem && performance.now() < shown.openedAt + SKELETON_MS) return;
+  if (view !== drawnView) {
+    container.replaceChildren();
+    if (drawnView && !document.querySelector("dialog[open]")) container.focus();
+    drawnView = view;
   }
-  const input = h("input", { type: "password", autocomplete: "off", "aria-label": "Access token", placeholder: "pcr_…", autofocus: true });
-  const content = [
-    h("p", { id: "question" }, "This cluster requires an access token."),
-    h("p", {}, quiet(problem.message)),
-    h("p", {}, input),
-    h("p", {}, quiet("The token is kept until you close all tabs with this page.")),
-  ];
-  ask(`token ${Date.now()}`, content, h("button", { value: "yes" }, "Use token"), () => {
-    isTokenDialogOpen = false;
-    token.set(input.value.trim());
-    live.retryWithToken();
-  });
+  const isGone = viewProblem instanceof Problem && viewProblem.status === 404;
+  if (!hasData || (isGone && !view.hasDraft?.())) {
+    const content = viewProblem ? failure(viewProblem) : skeleton();
+    return draw(
+      container,
+      h("div", { key: "waiting" }, head({ title: view.title }), h("div", { class: "page" }, content)),
+    );
+  }
+  draw(container, view.draw(data));
+  view.drawn?.();
+  if (!shown.isDrawn) restoreScrolling(shown.entry);
+  shown.isDrawn = true;
 }
 
-function forget() {
-  token.forget();
-  live.start();
-}
-
-function route() {
-  const [word = "", ...rest] = location.hash.replace(/^#\/?/, "").split("?")[0].split("/");
-  const name = decodeURIComponent(rest.join("/"));
-  const view = (VIEWS[word] || jobs)(ui, name);
-  view.title ??= name ? short(name) : PAGES[word];
-  live.show(view);
-  at("line").textContent = `peercron ${view.line}`;
-  const here = { job: "", new: "", edit: "", clone: "", run: "runs", logs: "runs", flow: "flows", queue: "queues" }[word] ?? word;
-  draw(
-    at("pages"),
-    Object.entries(PAGES).map(([path, title]) => h("a", { href: `#/${path}`, "aria-current": path === here ? "page" : null }, title)),
-  );
-  makeRoom();
-  drawView();
-}
-
-/** Show in the footer the command for the element that is under the pointer or has the focus. */
-function showCommand(event) {
-  const pointed = event.target.closest?.("[data-line]");
-  at("line").textContent = pointed ? pointed.dataset.line : `peercron ${live.view.line}`;
-}
-
-document.addEventListener("pointerover", showCommand);
-document.addEventListener("focusin", showCommand);
-window.addEventListener("hashchange", () => {
-  route();
-  at("main").focus({ preventScroll: true });
-  goTo = history.state?.y || 0;
-  window.scrollTo(0, goTo);
-});
-document.addEventListener("scrollend", () => history.replaceState({ y: window.scrollY }, "")); // to restore it when the user goes back to this page
-setInterval(() => document.hidden || tick(), 1000);
-route();
+applyTheme();
+listenToKeys();
+live.redraw = redraw;
+live.onDenied = askForToken;
+byId("skip").onclick = () => byId("view").focus();
+window.addEventListener("hashchange", openAddress);
+window.addEventListener("beforeunload", (event) => live.view?.hasDraft?.() && event.preventDefault());
 live.start();
+await openAddress();
+setTimeout(() => Promise.allSettled(Object.values(VIEWS).map(({ load }) => load())), PRELOAD_MS);

@@ -1,0 +1,65 @@
+// Runs past slots of a job.
+
+import { href } from "../lib/address.js";
+import { part, write } from "../lib/api.js";
+import { now } from "../lib/clock.js";
+import { h } from "../lib/dom.js";
+import { counted, names, short } from "../lib/text.js";
+import { DAY, fieldValue, moment } from "../lib/time.js";
+import { affected, ask } from "../parts/dialog.js";
+import { checkbox, field, input } from "../parts/fields.js";
+import { nameLink } from "../parts/status.js";
+
+/** @param {import("../parts/dialog.js").Values} values */
+function bodyOf({ from, to, force }) {
+  /** @param {string} local */
+  const instant = (local) => new Date(local).toJSON()?.replace(".000", "") ?? "";
+  return { from: instant(from), to: instant(to), force: Boolean(force) };
+}
+
+/** Ask for a range, show its slots, and run them. Needs the scope "run". @param {string} key */
+export function backfill(key) {
+  const path = `/v1/jobs/${part(key)}:backfill`;
+  /** @param {string} label @param {string} name @param {number} at */
+  const timeField = (label, name, at) =>
+    field(label, input({ name, type: "datetime-local", value: fieldValue(at) }), { width: "half" });
+  return ask({
+    title: `Backfill ${short(key)}?`,
+    text: "Past slots that have not succeeded run now, with the jobs that follow them.",
+    content: [
+      h("div", { class: "fields" }, timeField("From", "from", now() - DAY), timeField("To", "to", now())),
+      checkbox("Also slots that have succeeded", { name: "force" }),
+    ],
+    verb: "Backfill",
+    command(values) {
+      const { from, to, force } = bodyOf(values);
+      return `job backfill ${names(key)} --from ${from} --to ${to}${force ? " --force" : ""}`;
+    },
+    async preview(values) {
+      /** @type {Api.Backfilled} */
+      const { slots, left_out } = await write(path, { ...bodyOf(values), dry_run: true }, { tries: 3 });
+      const left = left_out.length
+        ? ` ${counted(left_out.length, "slot has", "slots have")} succeeded or still run.`
+        : "";
+      const summary = h(
+        "p",
+        { class: "muted" },
+        slots.length ? `${counted(slots.length, "slot")} will run.` : "No slot of this range needs to run.",
+        left,
+      );
+      const list =
+        slots.length > 0 &&
+        affected(slots.map((slot) => ["waiting", moment(slot, { day: true, seconds: Date.parse(slot) % 60000 > 0 })]));
+      return {
+        content: [summary, list],
+        verb: slots.length ? `Backfill ${counted(slots.length, "slot")}` : undefined,
+        refused: !slots.length,
+      };
+    },
+    async submit(values) {
+      /** @type {Api.Backfilled} */
+      const { runs } = await write(path, bodyOf(values));
+      return [`Started ${counted(runs.length, "run")} of `, nameLink(key, href("job", key, { tab: "runs" }))];
+    },
+  });
+}

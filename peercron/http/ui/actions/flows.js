@@ -1,0 +1,73 @@
+// Repeats steps of a flow, and cancels a flow. Both need the scope "run", and return whether the action was done.
+
+import { href } from "../lib/address.js";
+import { part, write } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { counted, names, quoted, short, splitKey } from "../lib/text.js";
+import { moment } from "../lib/time.js";
+import { affected, ask } from "../parts/dialog.js";
+import { lookOf, nameLink } from "../parts/status.js";
+import { readForDialog } from "./jobs.js";
+
+/** Return the name of a step, without the namespace of its flow. @param {Api.FlowView} flow @param {string} key */
+export function stepName(flow, key) {
+  return splitKey(key).namespace === splitKey(flow.job).namespace ? splitKey(key).name : key;
+}
+
+/** @param {Api.FlowView} flow @param {Api.StepView[]} steps */
+function listed(flow, steps) {
+  /** @param {string} state */
+  const remark = (state) =>
+    `${["skipped", "cancelled", "lost", "missed", "not_needed"].includes(state) ? "was " : ""}${lookOf(state).word.toLowerCase()}`;
+  return affected(steps.map(({ job, state }) => [state, stepName(flow, job), remark(state)]));
+}
+
+/**
+ * @param {string} id
+ * @param {string} [from] the job of the first step to repeat; default: the steps that did not succeed
+ */
+export async function retryFlow(id, from = "") {
+  const path = `/v1/flows/${part(id)}`;
+  /** @type {Api.FlowView | null} */
+  const flow = await readForDialog(path);
+  if (!flow) return null;
+  const first = from || flow.retry[0];
+  return ask({
+    title: `Retry ${short(flow.job)}${first ? ` from ${stepName(flow, first)}` : ""}?`,
+    verb: "Retry",
+    command: `flow retry ${quoted(id)}${from && ` --from ${names(from)}`}`,
+    async preview() {
+      /** @type {Api.RetriedSteps} */
+      const { again, kept } = await write(`${path}:retry`, { from, dry_run: true }, { tries: 3 });
+      const runs = `${counted(again.length, "step runs", "steps run")} for the slot of ${moment(flow.scheduled_for, { day: true })}.`;
+      const keep = kept.length
+        ? ` The other ${kept.length === 1 ? "one keeps its result" : `${kept.length} keep their results`}.`
+        : "";
+      const steps = flow.steps.filter(({ job }) => again.includes(job));
+      return {
+        content: [h("p", { class: "muted" }, runs, keep), listed(flow, steps)],
+        verb: `Retry ${counted(again.length, "step")}`,
+      };
+    },
+    async submit() {
+      await write(`${path}:retry`, { from });
+      return ["The flow ", nameLink(flow.job, href("flow", id)), " runs again"];
+    },
+  });
+}
+
+/** @param {Api.FlowView} flow */
+export function cancelFlow(flow) {
+  return ask({
+    title: `Cancel this flow of ${short(flow.job)}?`,
+    text: "The processes of its live steps are stopped, and no further step starts.",
+    content: listed(
+      flow,
+      flow.steps.filter(({ state }) => ["running", "queued", "waiting"].includes(state)),
+    ),
+    verb: "Cancel the flow",
+    danger: true,
+    command: `flow cancel ${quoted(flow.id)}`,
+    submit: () => write(`/v1/flows/${part(flow.id)}:cancel`).then(() => "The flow is being cancelled"),
+  });
+}

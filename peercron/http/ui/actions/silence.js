@@ -1,0 +1,38 @@
+// Silences: no alerts about some jobs, nodes or queues for a while.
+
+import { write } from "../lib/api.js";
+import { names, short } from "../lib/text.js";
+import { affected, ask } from "../parts/dialog.js";
+import { time } from "../parts/status.js";
+import { act, undoLink } from "../parts/toasts.js";
+import { durationOf, endAndNoteFields, endOf, flagsOf } from "./end_and_note.js";
+import { forEach, jobsText } from "./several.js";
+
+/** Ask for an end and a note, and silence the subjects. Needs the scope "jobs". @param {string[]} subjects */
+export function silence(subjects) {
+  /** @type {string | null} */
+  let until = null;
+  const silenceAll = forEach(subjects, async (pattern, /** @type {import("../parts/dialog.js").Values} */ values) => {
+    ({ until } = await write("/v1/alerts:silence", { pattern, duration: durationOf(values), why: values.why.trim() }));
+  });
+  return ask({
+    title: `Silence ${jobsText(subjects)}?`,
+    text: "Nobody gets alerts until the end. Problems that are still open then are reported.",
+    content: [subjects.length > 1 && affected(subjects.map((subject) => ["warn", short(subject)])), endAndNoteFields()],
+    verb: "Silence",
+    command: (values) => `alert silence ${names(subjects[0])}${flagsOf(values)}`,
+    async submit(values) {
+      endOf(values);
+      await silenceAll(values);
+      return [`Silenced ${jobsText(subjects)} until `, time(until), undoLink(() => endSilence(subjects))];
+    },
+  });
+}
+
+/** Needs the scope "jobs". @param {string[]} patterns */
+export function endSilence(patterns) {
+  return act(async () => {
+    await forEach(patterns, (pattern) => write("/v1/alerts:silence", { pattern, duration: "0s" }))(null);
+    return `Alerts about ${jobsText(patterns)} are sent again`;
+  });
+}

@@ -1,0 +1,45 @@
+// The address of the page: `#/word/name?params`. Filters, tabs and the like are params, so that links and Back keep them.
+
+import { query } from "./api.js";
+
+/** @typedef {Record<string, string | number | boolean | null | undefined>} Params an empty value removes its param */
+
+/** Return the parts of the current address. */
+export function address() {
+  const [, word, name, params] = /^#?\/?([^/?]*)\/?([^?]*)\??(.*)$/s.exec(location.hash) ?? [];
+  return { word, name: decoded(name), params: new URLSearchParams(params) };
+}
+
+/** @param {string} text */
+function decoded(text) {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text; // somebody has typed a percent sign
+  }
+}
+
+/** Return a param of the current address, or "". @param {string} name */
+export const param = (name) => address().params.get(name) ?? "";
+
+/**
+ * Return the address of a view, such as `href("job", key, { tab: "runs" })`.
+ * @param {string} word
+ * @param {Params} [params]
+ */
+export const href = (word, name = "", params = {}) =>
+  `#/${word}${name && `/${encodeURIComponent(name)}`}${query(params)}`;
+
+/** Return the current address with some params changed. @param {Params} changes */
+export function hrefWith(changes) {
+  const { word, name, params } = address();
+  return href(word, name, { ...Object.fromEntries(params), ...changes });
+}
+
+/** Change params of the address, without a new entry in the history and without loading. @param {Params} changes */
+export const replaceParams = (changes) => history.replaceState(history.state, "", hrefWith(changes));
+
+/** Open an address that `href` has made. @param {string} target */
+export function go(target) {
+  location.hash = target;
+}

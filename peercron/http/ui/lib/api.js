@@ -1,0 +1,166 @@
+// Sends requests to the node: access token, timeouts, errors, and writes that survive a change of the leader.
+
+import { token } from "./access_token.js";
+import { recordDate } from "./clock.js";
+
+const TIMEOUT_MS = 8000;
+/** Statuses after which a write is sent again. 0: no response, 502: none through a proxy, 503: no leader, 504: unknown. */
+const PASSING = [0, 502, 503, 504];
+const TRIES = 10;
+const PAUSE_MS = 1500;
+const RESPONSES_KEPT = 30;
+
+/** An error response. Status 0: the node did not respond. */
+export class Problem extends Error {
+  /**
+   * @param {number} status
+   * @param {string} code
+   * @param {string} detail
+   * @param {Api.ProblemItem[]} [errors] what is wrong with which key of the request
+   */
+  constructor(status, code, detail, errors = []) {
+    super(detail);
+    this.status = status;
+    this.code = code;
+    this.errors = errors;
+    /** True: a write may or may not have been done. */
+    this.isUnknown = false;
+  }
+}
+
+/** Encode the name of a job or a run for a path. Its slash becomes %2F. */
+export const part = encodeURIComponent;
+
+/**
+ * Return "?a=1&b=2", without the values that are empty.
+ * @param {Record<string, string | number | boolean | null | undefined>} values
+ */
+export function query(values) {
+  const given = Object.entries(values).filter(([, value]) => value || value === 0);
+  return given.length ? `?${given.map(([name, value]) => `${name}=${part(String(value))}`).join("&")}` : "";
+}
+
+/**
+ * Send a request and return the response. Throws Problem for an error response, or if none begins in time.
+ * @param {string} path
+ * @param {{method?: string, headers?: Record<string, string>, body?: string, signal?: AbortSignal}} [options]
+ */
+export async function send(path, options = {}, timeout = TIMEOUT_MS) {
+  const late = new AbortController();
+  const timer = setTimeout(() => late.abort(), timeout);
+  const signal = options.signal ? AbortSignal.any([options.signal, late.signal]) : late.signal;
+  const headers = { ...options.headers };
+  if (token.get()) headers.Authorization = `Bearer ${token.get()}`;
+  // A proxy that serves the page under a prefix may decode %2F in the path. The header lets the node undo that.
+  if (location.pathname !== "/") headers["Peercron-Path"] = path.split("?")[0];
+  let response;
+  try {
+    response = await fetch(`.${path}`, { ...options, headers, signal, cache: "no-store", redirect: "error" });
+  } catch (error) {
+    if (options.signal?.aborted) throw error;
+    throw new Problem(0, "unreachable", "the node does not answer");
+  } finally {
+    clearTimeout(timer);
+  }
+  recordDate(response.headers.get("Date"));
+  if (!response.ok && response.status !== 304) throw await problemOf(response);
+  return response;
+}
+
+/** @param {Response} response */
+async function problemOf(response) {
+  try {
+    /** @type {Api.Problem} */
+    const { code, detail, title, errors = [] } = await response.json();
+    const listed = errors.map(({ path, message }) => `${path}: ${message}`).join("; ");
+    return new Problem(response.status, code, detail || listed || title, errors);
+  } catch {
+    return new Problem(response.status, "", `the node returned HTTP ${response.status}`);
+  }
+}
+
+/** Return the body of a response. @param {Response} response @param {AbortSignal} [signal] */
+async function textOf(response, signal) {
+  try {
+    return await response.text();
+  } catch (error) {
+    if (signal?.aborted) throw error;
+    throw new Problem(0, "unreachable", "the response of the node was interrupted");
+  }
+}
+
+/** Reads are stale, so that the page also works without a leader. @param {string} path */
+const stale = (path) =>
+  path.includes("consistency=") ? path : `${path}${path.includes("?") ? "&" : "?"}consistency=stale`;
+
+/** The last responses that had an ETag, by their path. @type {Map<string, {etag: string, text: string}>} */
+const responses = new Map();
+
+/** Send a GET request and return its text. @param {string} path @param {AbortSignal} [signal] */
+export async function readText(path, signal) {
+  const known = responses.get(path);
+  const response = await send(stale(path), { signal, headers: known ? { "If-None-Match": known.etag } : {} });
+  const text = known && response.status === 304 ? known.text : await textOf(response, signal);
+  const etag = response.headers.get("ETag");
+  responses.delete(path);
+  if (etag) responses.set(path, { etag, text });
+  if (responses.size > RESPONSES_KEPT) responses.delete([...responses.keys()][0]);
+  return text;
+}
+
+/**
+ * Send a GET request and return its JSON.
+ * @param {string} path
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<any>} the caller names its type from the namespace Api
+ */
+export const read = async (path, signal) => JSON.parse(await readText(path, signal));
+
+/**
+ * Return the result of a request, or the Problem instead of throwing it, so that only one card of a view fails.
+ * @template Result
+ * @param {Promise<Result>} request
+ * @returns {Promise<Result | Problem>}
+ */
+export function orProblem(request) {
+  return request.catch((error) => {
+    if (error instanceof Problem && error.status !== 401) return error;
+    throw error;
+  });
+}
+
+/**
+ * Send a write and return the JSON of its response. While there is no leader or no response, it is sent again. The
+ * Idempotency-Key keeps the cluster from doing it twice.
+ * @param {string} path
+ * @param {unknown} [body] a text is sent as it is
+ * @param {{method?: string, type?: string, headers?: Record<string, string>, tries?: number, timeout?: number}} [options]
+ *   `tries`: 1 for routes that ignore the key
+ * @returns {Promise<any>} the caller names its type from the namespace Api
+ */
+export async function write(path, body, options = {}) {
+  const { method = "POST", type = "application/json", tries = TRIES, timeout = TIMEOUT_MS } = options;
+  /** @type {Record<string, string>} */
+  const headers = { "Idempotency-Key": newKey(), ...options.headers };
+  if (body !== undefined) headers["Content-Type"] = type;
+  const content = body === undefined || typeof body === "string" ? body : JSON.stringify(body);
+  let mayBeDone = false;
+  for (let tried = 1; ; tried++) {
+    try {
+      return JSON.parse(await textOf(await send(path, { method, headers, body: content }, timeout)));
+    } catch (error) {
+      if (!(error instanceof Problem) || !PASSING.includes(error.status)) throw error;
+      mayBeDone ||= error.status !== 503;
+      error.isUnknown = mayBeDone;
+      if (tried === tries) throw error;
+      await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+    }
+  }
+}
+
+/** Return the header that refuses a write unless its object has this revision. @param {number | string} revision */
+export const ifMatch = (revision) => ({ "If-Match": `"${revision}"` });
+
+function newKey() {
+  return Array.from(crypto.getRandomValues(new Uint8Array(12)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+}

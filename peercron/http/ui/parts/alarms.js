@@ -1,0 +1,93 @@
+// Notices above every view: no connection, no leader, a pause of all schedules, and a refresh that has failed.
+
+import { h } from "../lib/dom.js";
+import { live } from "../lib/live.js";
+import { capitalized, counted, numberText } from "../lib/text.js";
+import { button } from "./buttons.js";
+import { notice } from "./layout.js";
+import { time } from "./status.js";
+
+/** States of members that need no attention. */
+const WELL = ["leader", "follower", "learner", "invited", "removed"];
+
+/** @param {Api.MemberView} member */
+export const isWell = (member) => WELL.includes(member.state ?? "");
+
+/** Return the address of this page on another member. @param {Api.MemberView} member */
+export const pageOn = (member) => `${location.protocol}//${member.http}/${location.hash}`;
+
+/**
+ * Return the health of the cluster: a state for `badge`, one or two words, and a sentence about members and workers.
+ * @returns {{state: string, word: string, details: string}}
+ */
+export function health() {
+  const { status, problem } = live;
+  if (!status || problem) return { state: "warn", word: "unknown", details: "The node of this page does not answer" };
+  if (!status.leader)
+    return { state: "bad", word: "without a leader", details: "No majority of the members is connected" };
+  const members = status.members.filter(({ state }) => state !== "invited" && state !== "removed");
+  const up = `${members.filter(isWell).length} of ${counted(members.length, "member")} ${members.length === 1 ? "is" : "are"} up`;
+  const workers = status.workers?.counts;
+  const online = workers
+    ? ` · ${numberText(workers.online)} of ${counted(workers.total, "worker is", "workers are")} online`
+    : "";
+  const details = `${up}, ${status.survives || "none"} may fail${online}`;
+  // A few lost workers are normal in a large fleet. The cluster says when they are a problem.
+  const isHealthy = status.healthy && !(workers?.lost && !workers.online);
+  return isHealthy ? { state: "ok", word: "healthy", details } : { state: "warn", word: "degraded", details };
+}
+
+export function alarms() {
+  const { status, problem, viewProblem } = live;
+  const tryNow = button({ label: "Try now", scope: "read", onclick: () => live.refresh(), class: "small" });
+  if (problem) {
+    const cause = problem.status
+      ? `${capitalized(problem.message)}.`
+      : `${status?.node ?? "The node"} does not answer.`;
+    const age = live.answeredAt > 0 && [" This is the state of ", time(live.answeredAt), "."];
+    return notice("warn", [h("b", {}, cause), age, " Changes are switched off.", otherNodes()], tryNow);
+  }
+  if (!status) return null;
+  const isOld = viewProblem && viewProblem.status !== 404 && live.data !== undefined;
+  const until = status.paused_until ? time(status.paused_until) : "somebody resumes them";
+  return [
+    !status.leader && noLeader(status),
+    status.leader && status.members.some((member) => !isWell(member)) && missingMembers(status),
+    status.paused &&
+      notice("warn", [h("b", {}, "All schedules are paused"), " until ", until, ". Planned runs are skipped."]),
+    status.notes.map((note, index) =>
+      ["no_leader", "member_unreachable"].includes(status.note_codes[index]) ? null : notice("warn", capitalized(note)),
+    ),
+    isOld && notice("warn", [h("b", {}, "This page is not up to date. "), capitalized(viewProblem.message)], tryNow),
+  ];
+}
+
+/** @param {Api.Status} status */
+function noLeader(status) {
+  const note = status.notes[status.note_codes.indexOf("no_leader")];
+  const effect = " No job starts, except in mode slice, and nothing can be changed until a majority is connected.";
+  return notice("bad", [h("b", {}, "No leader."), effect, note && ` ${status.node} reports: ${note}.`, otherNodes()]);
+}
+
+/** @param {Api.Status} status */
+function missingMembers(status) {
+  const missing = status.members.filter((member) => !isWell(member));
+  const states = missing.map(({ name, address, state }) => `${name || address} is ${state}`).join(", ");
+  return notice("warn", [
+    h("b", {}, `${states}.`),
+    !status.survives && " If one more member fails, the cluster stops.",
+  ]);
+}
+
+/** Draw links to this page on the other members. */
+function otherNodes() {
+  const others = live.status?.members.filter(
+    ({ http, name, state }) => http && name !== live.status?.node && state !== "unreachable",
+  );
+  if (!others?.length) return null;
+  const links = others.map((member, index) => [
+    index > 0 && ", ",
+    h("a", { class: "link", href: pageOn(member), target: "_blank", rel: "opener" }, member.name),
+  ]);
+  return [" Open this page on ", links, "."];
+}
