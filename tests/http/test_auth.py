@@ -49,6 +49,7 @@ ROUTES_BY_SCOPE = {
         | GET /v1/runs/{id}/log/lines | GET /v1/runs/{id}/log/matches
         | GET /v1/runs/{id}/payload | GET /v1/flows | GET /v1/flows/{id}
         | GET /v1/alerts | GET /v1/channels | GET /v1/workers | GET /v1/workers/{name} | GET /v1/runs/{id}/shards
+        | GET /v1/overview/hosts | GET /v1/runs/{id}/hosts
         | GET /v1/overview | GET /v1/overview/jobs | GET /v1/overview/slots
         | GET /v1/overview/namespaces | GET /v1/overview/navigation | GET /v1/overview/activity | GET /v1/problems
         | GET /v1/logs | GET /v1/history | GET /v1/history/rows | GET /v1/report

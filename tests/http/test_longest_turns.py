@@ -270,6 +270,8 @@ async def use_workers(walk: Walk, count: int) -> None:
         GET /v1/jobs/patch/runs
         GET /v1/runs/{run_id}
         GET /v1/runs/{run_id}/shards?limit=1000
+        GET /v1/runs/{run_id}/hosts
+        GET /v1/overview/hosts?workers=web
         GET /v1/history?node=web-0030
     """
     await walk.each(reads)

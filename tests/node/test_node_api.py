@@ -129,7 +129,7 @@ def test_the_status_names_the_problems_of_this_node() -> None:
         "members": ["with its disk"],
     }
     node.settings.http, node.slices.clock_problem, node.import_problems.notes = "127.0.0.1:8400", "", lambda: iter(())
-    assert NodeApi(node).status() == {"notes": ["no leader"], "note_codes": ["no_leader"]}
+    assert NodeApi(node).status() == {"notes": ["no leader"], "note_codes": ["no_leader"], "members": ["with its disk"]}
 
 
 @pytest.mark.parametrize(

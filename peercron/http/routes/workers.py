@@ -1,4 +1,4 @@
-"""Routes of workers: list them with counts by group, and drain, remove and confirm them down."""
+"""Routes of workers: list them with counts by group and rolling runs, and drain, remove and confirm them down."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from aiohttp import web
 
+from peercron.api import hosts
 from peercron.api import workers as api
 from peercron.api.endpoint import NoQuery
 from peercron.api.members import ConfirmedDown
@@ -15,18 +16,23 @@ from peercron.core.commands.workers import RemoveOfflineWorkers, RemoveWorker
 from peercron.core.limits import WORKERS_MAX, WORKERS_REMOVED_AT_ONCE
 from peercron.core.model.workers import Worker
 from peercron.core.names import matches
+from peercron.core.queries.runs import find_entry, find_run
 from peercron.core.queries.workers import worker_index, worker_named
+from peercron.core.views.hosts import run_hosts
 from peercron.core.views.name_lists import first_names
 from peercron.core.views.name_pagination import page_of_names
 from peercron.core.views.workers import state_of, worker_summary, worker_view
-from peercron.errors import Refused
+from peercron.errors import Refused, RunNotFound
 from peercron.http.commit import commit, was_committed_before
-from peercron.http.endpoints import serves
+from peercron.http.endpoints import serves, serves_response
+from peercron.http.history_periods import now_ms
 from peercron.http.interfaces import node_of
+from peercron.http.polled_results import polled_response, reused
 from peercron.http.request_parameters import fresh_state
 from peercron.http.response import encoded_list
 from peercron.http.routes.members import find_member
 from peercron.node.cooperative_iteration import filter_cooperatively
+from peercron.overview.hosts import hosts_overview
 
 
 @serves(api.LIST)
@@ -69,6 +75,24 @@ def _views(state: ClusterState, names: list[str]) -> Iterator[api.WorkerView]:
     for name in names:
         if (worker := worker_named(state, name)) is not None:
             yield worker_view(state, worker)
+
+
+@serves_response(hosts.OVERVIEW)
+async def get_hosts_overview(request: web.Request, query: hosts.HostsQuery) -> web.Response:
+    """Read the groups of workers with their last runs, and list the rolling runs."""
+    state, listed = await fresh_state(request), query.workers.split(",")
+    return polled_response(request, await reused(request, lambda: hosts_overview(state, listed, now_ms(request))))
+
+
+@serves_response(hosts.OF_RUN)
+async def get_run_hosts(request: web.Request, _: NoQuery) -> web.Response:
+    """Read the window and the failure budget of a run with shards, and its outcome on each host."""
+    state, run_id = await fresh_state(request), request.match_info["id"]
+    if (run := find_run(state, run_id)) is not None:
+        return polled_response(request, run_hosts(state, run))
+    if find_entry(state, run_id) is not None:
+        raise Refused("not_found", f"the cluster keeps no shards of run {run_id}; see `peercron run show {run_id}`")
+    raise RunNotFound(run_id)
 
 
 @serves(api.GET)
