@@ -170,6 +170,8 @@ ROUTE: Final = Endpoint[ChannelNamesBody, ChannelNames]("routeAlerts", "PUT", "/
 LIST_CHANNELS: Final = Endpoint[NoQuery, ChannelList](
     "listChannels", "GET", "/v1/channels", Scope.READ, reads=Reads.ONCE
 )
-PUT_CHANNEL: Final = Endpoint[ChannelBody, ChannelView]("setChannel", "PUT", _CHANNEL, Scope.ADMIN)
+PUT_CHANNEL: Final = Endpoint[ChannelBody, ChannelView](
+    "setChannel", "PUT", _CHANNEL, Scope.ADMIN, headers=("If-Match", "If-None-Match")
+)
 DELETE_CHANNEL: Final = Endpoint[NoQuery, ChannelDeleted]("deleteChannel", "DELETE", _CHANNEL, Scope.ADMIN)
 TEST_CHANNEL: Final = Endpoint[NoQuery, ChannelTested]("testChannel", "POST", f"{_CHANNEL}:test", Scope.ADMIN)

@@ -34,6 +34,7 @@ class EndedRun(TypedDict):
     last_line: the last line of the output, if the run did not succeed
     cpu_ms: CPU time of all its processes; null: not measured
     peak_bytes: memory of its largest process; null: not measured
+    revision_number: number of the job's revision with which the run began; missing: not known, or it has not begun
     """
 
     id: str
@@ -55,6 +56,7 @@ class EndedRun(TypedDict):
     last_line: str
     cpu_ms: Count | None
     peak_bytes: Count | None
+    revision_number: NotRequired[Count]
 
 
 _From = TypedDict("_From", {"from": Instant | None})

@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final, NotRequired, TypedDict
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
-from peercron.api.endpoint import JSON, Content, Endpoint, NoFields, NoQuery, Reads
+from peercron.api.endpoint import JSON, TEXT, Content, Endpoint, NoFields, NoQuery, Reads
 from peercron.api.field_types import (
     AnyJson,
     Count,
@@ -42,6 +42,7 @@ class LedgerEntry(TypedDict):
     slot: milliseconds since 1970
     reason_code: stable name of the reason, for programs; empty: it has none
     token: fencing token of the last attempt
+    revision_number: number of the job's revision with which the run began; missing: not known, or it has not begun
     """
 
     run: str
@@ -55,6 +56,7 @@ class LedgerEntry(TypedDict):
     node: str | None
     token: Number | None
     decided_at: Instant
+    revision_number: NotRequired[Count]
 
 
 #: The definition of a job, with the keys of jobs.toml. A missing key has its default value.
@@ -148,6 +150,15 @@ class PauseView(TypedDict):
     paused_by: NotRequired[str]
 
 
+class ChangeView(TypedDict):
+    """The last change of a job's definition."""
+
+    revision_number: Count
+    changed_at: Instant | None
+    changed_by: NotRequired[str]
+    changed_from: NotRequired[str]
+
+
 class JobDetails(TypedDict):
     """The fields that only some modes or some responses have."""
 
@@ -157,12 +168,16 @@ class JobDetails(TypedDict):
     notes: NotRequired[list[str]]
 
 
-class JobView(JobDefinition, JobDetails, PauseView):
+class JobView(JobDefinition, JobDetails, PauseView, ChangeView):
     """A job: its definition as in jobs.toml, without default values, and its current state.
 
     uid: unique id; a job that is deleted and created again with the same name gets a new uid
     key: namespace/name
     revision: revision of the definition, which is also the ETag of the job
+    revision_number: number of this revision among the revisions of the job, from 1
+    changed_at: when the definition last changed; null: not known
+    changed_by: who changed it; missing: not known
+    changed_from: the job's owner, if the change came with a file of jobs
     next: the next slot; null: the job or the cluster is paused, nothing is due, or the leader has not computed it yet
     last: outcome of its last slot
     incumbent: the node that runs the job, in mode standby
@@ -403,6 +418,7 @@ class LedgerQuery(Query):
 
 
 _REPORT: Final = {"schedule": "0 2 * * *", "command": ["python3", "/srv/report.py"], "timeout": "15m"}
+TOML: Final = "application/toml"
 MERGE_PATCH: Final = "application/merge-patch+json"
 #: Path of one job. A name cannot contain a colon, because a colon begins an action such as `:run`.
 JOB: Final = "/v1/jobs/{name:[^/:]+}"
@@ -418,7 +434,7 @@ CREATE: Final = Endpoint[NoQuery, JobView](
     "/v1/jobs",
     Scope.JOBS,
     responses={201: _CREATED},
-    body=Content(JobTable, example={"name": "nightly-report"} | _REPORT),
+    body=Content(kinds={JSON: JobTable, TOML: TEXT}, example={"name": "nightly-report"} | _REPORT),
 )
 GET: Final = Endpoint[NoQuery, JobView](
     "getJob", "GET", JOB, Scope.READ, reads=Reads.BLOCKING, responses={200: _WITH_ETAG}, path_parameters=_NAME
@@ -429,7 +445,7 @@ PUT: Final = Endpoint[NoQuery, JobView](
     JOB,
     Scope.JOBS,
     responses={200: _WITH_ETAG, 201: _CREATED},
-    body=Content(JobPut, example=_REPORT),
+    body=Content(kinds={JSON: JobPut, TOML: TEXT}, example=_REPORT),
     headers=_REVISION,
     path_parameters=_NAME,
 )
@@ -441,6 +457,16 @@ PATCH: Final = Endpoint[NoQuery, JobView](
     responses={200: _WITH_ETAG},
     body=Content(kinds={JSON: JobPatch, MERGE_PATCH: JobPatch}, example={"timeout": "1h", "retry": None}),
     headers=_REVISION,
+    path_parameters=_NAME,
+)
+MOVE: Final = Endpoint[NoQuery, JobView](
+    "moveJob",
+    "POST",
+    f"{JOB}:move",
+    Scope.JOBS,
+    responses={200: _CREATED},
+    body=Content(kinds={JSON: JobTable, TOML: TEXT}, example={"namespace": "reports", "name": "nightly"}),
+    headers=("If-Match",),
     path_parameters=_NAME,
 )
 DELETE: Final = Endpoint[NoQuery, JobDeleted](

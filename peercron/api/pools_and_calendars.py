@@ -80,15 +80,16 @@ class RowDeleted(TypedDict):
     deleted: str
 
 
+_EXISTENCE: Final = ("If-Match", "If-None-Match")
 _POOL: Final = "/v1/pools/{name}"
 LIST_POOLS: Final = Endpoint[NoQuery, PoolList]("listPools", "GET", "/v1/pools", Scope.READ, reads=Reads.ONCE)
 GET_POOL: Final = Endpoint[NoQuery, Pool]("getPool", "GET", _POOL, Scope.READ, reads=Reads.ONCE)
-PUT_POOL: Final = Endpoint[PoolBody, Pool]("putPool", "PUT", _POOL, Scope.JOBS)
+PUT_POOL: Final = Endpoint[PoolBody, Pool]("putPool", "PUT", _POOL, Scope.JOBS, headers=_EXISTENCE)
 DELETE_POOL: Final = Endpoint[NoQuery, RowDeleted]("deletePool", "DELETE", _POOL, Scope.JOBS)
 _CALENDAR: Final = "/v1/calendars/{name}"
 LIST_CALENDARS: Final = Endpoint[NoQuery, CalendarList](
     "listCalendars", "GET", "/v1/calendars", Scope.READ, reads=Reads.ONCE
 )
 GET_CALENDAR: Final = Endpoint[NoQuery, Calendar]("getCalendar", "GET", _CALENDAR, Scope.READ, reads=Reads.ONCE)
-PUT_CALENDAR: Final = Endpoint[CalendarBody, Calendar]("putCalendar", "PUT", _CALENDAR, Scope.JOBS)
+PUT_CALENDAR: Final = Endpoint[CalendarBody, Calendar]("putCalendar", "PUT", _CALENDAR, Scope.JOBS, headers=_EXISTENCE)
 DELETE_CALENDAR: Final = Endpoint[NoQuery, RowDeleted]("deleteCalendar", "DELETE", _CALENDAR, Scope.JOBS)

@@ -182,6 +182,7 @@ class RunView(TypedDict):
     asked: in mode contend: nodes that have not answered yet whether they can take the run
     barrier_opened_at: for a job with `sync`, when the ready shards were allowed to start; null while they wait
     flow: id of the flow that it belongs to; empty: none
+    revision_number: number of the job's revision with which the run began; missing: not known, or it has not begun
     """
 
     id: str
@@ -214,6 +215,7 @@ class RunView(TypedDict):
     absent: NotRequired[list[AbsentNode]]
     asked: NotRequired[list[str]]
     barrier_opened_at: NotRequired[Instant | None]
+    revision_number: NotRequired[Count]
 
 
 @final

@@ -26,6 +26,7 @@ from peercron.core.model.locks import Grant, Lock, Waiter
 from peercron.core.model.members import Invitation, Member, Seat
 from peercron.core.model.message_queues import Delivery, Item, Queue, QueueIndex
 from peercron.core.model.placement_history import Incumbent, Place, Wellness
+from peercron.core.model.revisions import Revision
 from peercron.core.model.runs import Run, ShardCounts
 from peercron.core.model.shared_state import Change, Key, KeyOrder
 from peercron.core.model.slice_mode import Slices
@@ -293,7 +294,13 @@ class ClusterState:
     call_results: dict[int, CallResult] = since(4, default_factory=Table)
     #: Sum of the `weight` of all results.
     call_results_weight: int = since(4, default=0)
+    #: Job uid -> the job's earlier revisions, oldest first (absent: it has never changed). See `apply.revisions`.
+    revisions: dict[str, tuple[Revision, ...]] = since(4, default_factory=Table)
+    #: Sum of the `weight` of all these revisions.
+    revisions_weight: int = since(4, default=0)
 
+    #: Transient: the client that has sent the current command, as in `Proposal.by`.
+    actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})
     #: Transient: the order in which results of calls are dropped. None: not computed yet.
     call_result_index: CallResultIndex | None = field(
         default=None, compare=False, repr=False, metadata={"transient": True}

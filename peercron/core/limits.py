@@ -59,6 +59,11 @@ LIVE_RUNS_PER_JOB_MAX = 256
 #: How many deleted jobs keep their runs and ledger. Beyond this, the jobs that were deleted first are dropped as soon
 #: as they have no live run.
 DELETED_JOBS_KEPT = 256
+#: Earlier revisions that a job keeps besides its current one.
+REVISIONS_KEPT_PER_JOB = 50
+#: Total size of the earlier revisions of all jobs. Beyond it, a job that changes drops its oldest revisions. Each job
+#: always keeps the revision before its current one.
+REVISIONS_KEPT_BYTES = 64 << 20
 #: Maximum number of jobs in one ApplyJobs command. Checking and storing that many jobs blocks the event loop for some
 #: tens of milliseconds.
 JOBS_PER_APPLY_MAX = 5_000

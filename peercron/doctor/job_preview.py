@@ -53,17 +53,20 @@ def preview(
     *,
     new: bool,
     planned: Mapping[str, Definition] | None = None,
+    runs: int = RUNS_SHOWN,
 ) -> Preview:
     """Return the schedule of a new or changed job, and `notes` about probable mistakes and about a join.
 
-    `planned`: the other definitions of the same file, by key.
+    `planned`: the other definitions of the same file, by key. `runs`: how many of the next runs are shown.
     """
     found = [*notes_on_join(state, definition, planned or {}, now_ms), *notes(state, definition, now_ms, new=new)]
-    view = schedule_view(state, definition, now_ms, uid)
+    view = schedule_view(state, definition, now_ms, uid, runs)
     return view | {"notes": found} if found else view
 
 
-def schedule_view(state: ClusterState, definition: Definition, now_ms: int, uid: str = "") -> Preview:
+def schedule_view(
+    state: ClusterState, definition: Definition, now_ms: int, uid: str = "", count: int = RUNS_SHOWN
+) -> Preview:
     """Return a dict with a description of the schedule (`in_words`) and the times of the next runs (`next`).
 
     Times of a cron schedule are in its time zone, all others in UTC. The result is empty if the job has no schedule.
@@ -78,14 +81,14 @@ def schedule_view(state: ClusterState, definition: Definition, now_ms: int, uid:
     if not uid and depends_on_uid(trigger):
         return in_words
     zone = (zone_named(trigger.timezone) if isinstance(trigger, CronTrigger) else None) or UTC
-    runs = [datetime.fromtimestamp(slot / 1_000, UTC) for slot in _next_runs(state, definition, now_ms, uid)]
+    runs = [datetime.fromtimestamp(slot / 1_000, UTC) for slot in _next_runs(state, definition, now_ms, uid, count)]
     return in_words | {"next": [run.astimezone(zone).isoformat(timespec="seconds") for run in runs]}
 
 
-def _next_runs(state: ClusterState, definition: Definition, now_ms: int, uid: str) -> list[int]:
-    """Return the next slots that no calendar excludes, at most RUNS_SHOWN."""
+def _next_runs(state: ClusterState, definition: Definition, now_ms: int, uid: str, count: int) -> list[int]:
+    """Return the next slots that no calendar excludes, at most `count`."""
     job, found, slot = Job(uid, definition, 0, 0, 0), list[int](), now_ms
-    for _ in range(RUNS_SHOWN):
+    for _ in range(count):
         after = next_included_slot(job, state.calendars, slot)
         if after is None or after > INSTANT_MS_MAX:
             break

@@ -15,11 +15,19 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from peercron.config.settings import HISTORY_BYTES_MAX, KEEP_HISTORY_MS
 from peercron.core.model.event_statistics import label_for
-from peercron.core.model.history_rows import HistoryRow, Incident, Unwritten
+from peercron.core.model.history_rows import HistoryRow, Incident, JobMove, Unwritten
 from peercron.core.model.runs import RunState
 from peercron.history.damage import Damaged, Loss, check_pages, damage_of, delete, inodes, set_aside
 from peercron.history.limits import GAPS_MAX, QUESTION_S_MAX
-from peercron.history.schema import FORMAT, OUTCOMES, TABLES, UNSERVED, connect_for_reading, connect_for_writing
+from peercron.history.schema import (
+    FORMAT,
+    OUTCOMES,
+    TABLES,
+    UNSERVED,
+    add_late_columns,
+    connect_for_reading,
+    connect_for_writing,
+)
 from peercron.history.trimming import trim_by_age, trim_by_size
 
 Answer = TypeVar("Answer")
@@ -39,8 +47,8 @@ _STEPS: Final = 100_000
 #: lacks such details, for example the start time and the exit code.
 _ADD_RUN: Final = """
 INSERT INTO runs (job, slot_ms, name, manual, outcome, ended_ms, started_ms, attempts, exit_code, cpu_ms, peak_bytes,
-  nodes, reason, flow, last_line, token)
-VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+  nodes, reason, flow, last_line, token, revision_number)
+VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
 ON CONFLICT (job, slot_ms, name) DO UPDATE SET started_ms = excluded.started_ms, exit_code = excluded.exit_code,
   cpu_ms = excluded.cpu_ms, peak_bytes = excluded.peak_bytes, nodes = excluded.nodes, flow = excluded.flow,
   last_line = excluded.last_line
@@ -126,6 +134,7 @@ class HistoryFile:
         known = dict(self._connection.execute("SELECT key, value FROM about")) if version == FORMAT else {}
         if known.get("owner") != self._owner:
             return False
+        add_late_columns(self._connection)
         self.through_ms, self.generation = known["through_ms"], known["generation"]
         self.loss = Loss(known["lost_ms"], known["lost_why"]) if "lost_why" in known else None
         self._mark_open()
@@ -185,10 +194,14 @@ class HistoryFile:
         to leave `self.through_ms` unchanged, for example if more rows are still to come.
         """
         with self._transaction() as connection:
-            runs, incidents = [], []
+            runs, incidents = list[tuple[Any, ...]](), []
             for row in rows:
                 if isinstance(row, Incident):
                     incidents.append((row.at_ms, row.kind, row.what, row.name))
+                elif isinstance(row, JobMove):
+                    connection.executemany(_ADD_RUN, runs)
+                    runs.clear()
+                    self._move(connection, row)
                 else:
                     runs.append(self._values(connection, row))
             connection.executemany(_ADD_RUN, runs)
@@ -251,8 +264,25 @@ class HistoryFile:
                 OWN_FLOW if row.flow == row.run_id else row.flow,
                 _utf8(row.last_line),
                 row.token,
+                row.revision_number,
             ),
         )
+
+    def _move(self, connection: sqlite3.Connection, move: JobMove) -> None:
+        """Give the rows of a job its new key. If the log is applied again, the file has rows under both keys."""
+        ids = dict(
+            connection.execute(
+                "SELECT key, id FROM jobs WHERE key IN (?, ?) AND uid = ?", (move.old_key, move.key, move.job_uid)
+            )
+        )
+        old, new = ids.get(move.old_key), ids.get(move.key)
+        self._jobs.pop((move.job_uid, move.old_key), None)
+        if new is None:
+            connection.execute("UPDATE jobs SET key = ? WHERE id = ?", (move.key, old))
+        else:
+            connection.execute("UPDATE OR IGNORE runs SET job = ? WHERE job = ?", (new, old))
+            connection.execute("DELETE FROM runs WHERE job = ?", (old,))
+            connection.execute("DELETE FROM jobs WHERE id = ?", (old,))
 
     def _number_of_job(self, connection: sqlite3.Connection, uid: str, key: str) -> int:
         number = self._jobs.get((uid, key))

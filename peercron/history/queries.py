@@ -16,7 +16,7 @@ from peercron.history.schema import OUTCOMES, UNSERVED
 
 _COLUMNS: Final = (
     "jobs.uid, jobs.key, runs.slot_ms, runs.name, manual, runs.outcome, reason, attempts, nodes, started_ms,"
-    " runs.ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token"
+    " runs.ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number"
 )
 #: Matches a slot in milliseconds. In a run id, the part after the slash is either such a slot or another name.
 _SLOT: Final = re.compile("[0-9]{1,18}")
@@ -116,7 +116,7 @@ def _row(
     nodes: str,
     *rest: Any,
 ) -> HistoryRow:
-    started_ms, ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token = rest
+    started_ms, ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number = rest
     run_id = f"{uid}/{name or slot_ms}"
     return HistoryRow(
         *(run_id, uid, key, slot_ms, bool(manual), OUTCOMES[outcome].value, reason, attempts),
@@ -129,6 +129,7 @@ def _row(
         cpu_ms=cpu_ms,
         peak_bytes=peak_bytes,
         token=token,
+        revision_number=revision_number,
     )
 
 

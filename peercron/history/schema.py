@@ -32,7 +32,7 @@ CREATE TABLE runs (
   outcome INTEGER NOT NULL, ended_ms INTEGER NOT NULL, started_ms INTEGER, attempts INTEGER NOT NULL,
   exit_code INTEGER, cpu_ms INTEGER, peak_bytes INTEGER,
   nodes TEXT NOT NULL, reason TEXT NOT NULL, flow TEXT NOT NULL, last_line TEXT NOT NULL,
-  token INTEGER NOT NULL,
+  token INTEGER NOT NULL, revision_number INTEGER NOT NULL DEFAULT 0,
   PRIMARY KEY (job, slot_ms, name)
 ) WITHOUT ROWID;
 CREATE INDEX runs_by_end ON runs (ended_ms, outcome);
@@ -46,6 +46,12 @@ CREATE TABLE gaps (
   PRIMARY KEY (from_ms, through_ms)
 ) WITHOUT ROWID;
 """
+
+
+def add_late_columns(connection: sqlite3.Connection) -> None:
+    """Add the columns that a file of release 0.3.0 lacks. FORMAT stays, because that release can still use the file."""
+    if not connection.execute("SELECT 1 FROM pragma_table_info('runs') WHERE name = 'revision_number'").fetchone():
+        connection.execute("ALTER TABLE runs ADD COLUMN revision_number INTEGER NOT NULL DEFAULT 0")
 
 
 def connect_for_writing(path: Path, *, durable: bool) -> sqlite3.Connection:

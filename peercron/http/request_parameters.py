@@ -1,11 +1,10 @@
-"""Parses the parts of a request that many routes share: consistency, names, parameters and preconditions.
+"""Parses the parts of a request that many routes share: consistency, names and parameters.
 
 Also defines `Route`, a row of the route table.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -25,7 +24,6 @@ from peercron.node.commit import TIMEOUT_S
 from peercron.units import parse_duration_ms
 
 DEFAULT_NAMESPACE = "default"
-_ETAG = re.compile(r'(?:W/)?"(\d{1,18})"|(\d{1,18})')
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -108,22 +106,3 @@ def query_duration_ms(request: web.Request, name: str, default_ms: int, *, max_m
         return min(max_ms, parse_duration_ms(request.query[name])) if name in request.query else default_ms
     except ValueError as error:
         raise BadRequest(f"query.{name}", str(error)) from None
-
-
-def expected_revision(request: web.Request) -> int | None:
-    """Return the revision that the write expects: from If-Match, or 0 for `If-None-Match: *` (nothing may exist yet).
-
-    Returns None if the write is unconditional. `If-Match: *` counts as unconditional.
-
-    Raises BadRequest if one of these headers has a value that is not supported. If the value were ignored, the write
-    could overwrite another client's change.
-    """
-    none, text = (request.headers.get(name, "").strip() for name in ("If-None-Match", "If-Match"))
-    found = _ETAG.fullmatch(text)
-    if none not in ("", "*"):
-        raise BadRequest("header.If-None-Match", f"{none!r:.80}: must be *, to write only if nothing is there yet")
-    if found is None and text not in ("", "*"):
-        raise BadRequest("header.If-Match", f'{text!r:.80}: must be the ETag of a GET, like "42"')
-    if none:
-        return 0
-    return int(found[1] or found[2]) if found is not None else None

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from importlib import import_module
 from inspect import unwrap
-from pkgutil import iter_modules
+from pkgutil import walk_packages
 from types import CodeType
 from typing import Final
 
@@ -15,8 +15,8 @@ from peercron.http.request_parameters import Route
 
 
 def _served() -> Iterator[Route]:
-    for found in iter_modules(routes.__path__):
-        module = import_module(f"{routes.__name__}.{found.name}")
+    for found in walk_packages(routes.__path__, f"{routes.__name__}."):
+        module = import_module(found.name)
         yield from (each for each in vars(module).values() if isinstance(each, Route))
 
 

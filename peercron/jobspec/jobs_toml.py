@@ -112,13 +112,14 @@ def to_toml(document: Mapping[str, Any]) -> str:
     http = {url = "http://x/"}
     <BLANKLINE>
     """
-    lines = [f"{_key(key)} = {value_to_toml(value)}" for key, value in document.items() if key != "jobs"]
+    lines = [f"{key_to_toml(key)} = {value_to_toml(value)}" for key, value in document.items() if key != "jobs"]
     for job in document.get("jobs", ()):
-        lines += ["", "[[jobs]]", *(f"{_key(key)} = {value_to_toml(value)}" for key, value in job.items())]
+        lines += ["", "[[jobs]]", *(f"{key_to_toml(key)} = {value_to_toml(value)}" for key, value in job.items())]
     return "\n".join(lines) + "\n"
 
 
-def _key(key: str) -> str:
+def key_to_toml(key: str) -> str:
+    """Return a key as TOML, in quotes if it needs them."""
     return key if _BARE_KEY.fullmatch(key) else _string(key)
 
 
@@ -130,7 +131,7 @@ def value_to_toml(value: Any) -> str:
         case str():
             return _string(value)
         case Mapping():
-            return "{" + ", ".join(f"{_key(key)} = {value_to_toml(each)}" for key, each in value.items()) + "}"
+            return "{" + ", ".join(f"{key_to_toml(key)} = {value_to_toml(each)}" for key, each in value.items()) + "}"
         case list() | tuple():
             return "[" + ", ".join(value_to_toml(each) for each in value) + "]"
         case _:

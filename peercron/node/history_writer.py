@@ -29,7 +29,7 @@ from peercron.core.apply.ledger import entries_kept
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import DELETED_JOBS_KEPT
 from peercron.core.model.history_rows import HistoryRow, Incident, Unwritten
-from peercron.core.queries.history_rows import known_rows
+from peercron.core.queries.history_rows import known_moves, known_rows
 from peercron.errors import Refused
 from peercron.history.damage import Loss, aside_path, damage_of, delete
 from peercron.history.history_file import Answer, Gap, HistoryFile, Question
@@ -309,7 +309,7 @@ class History:
         for uid in uids:
             found, is_all = known_rows(state, uid, since_ms, until_ms, kept)
             is_whole = is_whole and is_all
-            rows += found
+            rows += (*known_moves(state, uid), *found)
             since_rest += len(found)
             if len(rows) >= ROWS_PER_WRITE_MAX:
                 file.add(rows)
@@ -348,9 +348,9 @@ def _applied_ms(rows: Iterable[Unwritten]) -> int | None:
     show how far the node has applied the log.
     """
     for row in rows:
-        if not isinstance(row, Incident):
+        if isinstance(row, HistoryRow):
             return row.ended_ms
-        if row.kind != "leader":
+        if not isinstance(row, Incident) or row.kind != "leader":
             return row.at_ms
     return None
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from functools import lru_cache, partial
 from itertools import pairwise
 
+from peercron.core.apply.revisions import weight
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.runs import RetryFlow
@@ -67,7 +68,7 @@ def violations(state: ClusterState) -> list[str]:
         *(_runs, _live_runs, _attempts, _live_attempts, _unplaced, _ledger, _jobs, _members, _shards, _results),
         *(_limits, _leases, _slices, _keys, _changes, _idempotency, _health, _placement_history, _dependencies, _flows),
         *(_pools, _room, _missing_classes, _tokens, _payloads, queue_violations, lock_violations),
-        *(worker_violations, application_violations),
+        *(_revisions, worker_violations, application_violations),
     )
     return [problem for check in checks for problem in check(state)]
 
@@ -325,6 +326,17 @@ def _jobs(state: ClusterState) -> Iterator[str]:
     for run in state.runs.values():
         if run.job_uid in state.deleted_jobs and run.state in LIVE_RUN_STATES and not run.cancel_requested:
             yield f"run {run.id} of a deleted job is not cancelled"
+
+
+def _revisions(state: ClusterState) -> Iterator[str]:
+    if not state.revisions.keys() <= state.jobs.keys():
+        yield "revisions are kept for a deleted job"
+    for uid, job in state.jobs.items():
+        numbers = [revision.number for revision in state.revisions.get(uid, ())]
+        if numbers != list(range(job.revision_number - len(numbers), job.revision_number)):
+            yield f"job {uid} has revision {job.revision_number}, and the earlier revisions {numbers}"
+    if state.revisions_weight != sum(weight(revision) for kept in state.revisions.values() for revision in kept):
+        yield "`revisions_weight` is not the weight of the revisions"
 
 
 def _slices(state: ClusterState) -> Iterator[str]:

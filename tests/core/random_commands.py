@@ -23,9 +23,11 @@ from peercron.core.commands.jobs import (
     DeleteJob,
     FailBack,
     Fire,
+    MoveJob,
     PauseJob,
     PutJob,
     ResumeJob,
+    RollBackJob,
     StageJobs,
 )
 from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
@@ -248,6 +250,15 @@ def _put(dice: Random, state: ClusterState) -> Command:
     return PutJob(
         some_definition(dice), dice.choice((None, None, None, 0, state.index)), dice.choice((None, None, True, False))
     )
+
+
+def _roll_back(dice: Random, state: ClusterState) -> Command:
+    return RollBackJob(f"default/{dice.choice(JOBS)}", dice.randrange(4), dice.choice((None, None, -1, state.index)))
+
+
+def _move(dice: Random, state: ClusterState) -> Command:
+    old, new, definition = dice.choice(JOBS), dice.choice(JOBS), dice.choice((None, some_definition(dice)))
+    return MoveJob(f"default/{old}", "default", new, dice.choice((None, None, -1, state.index)), definition)
 
 
 def _apply(dice: Random, state: ClusterState) -> Command:
@@ -568,6 +579,8 @@ CHOICES: tuple[Callable[[Random, ClusterState], Command], ...] = (
     _apply,
     _stage_jobs,
     _adopt_jobs,
+    _roll_back,
+    *[_move] * 2,
     _named(DeleteJob),
     _named(PauseJob, ResumeJob, ResumeJob),
     *[_run] * 4,

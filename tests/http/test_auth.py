@@ -56,6 +56,7 @@ ROUTES_BY_SCOPE = {
         | GET /v1/jobs/{name}/history | GET /v1/jobs/{name}/slot
         | GET /v1/slices | GET /v1/state | GET /v1/state/{namespace}/ | GET /v1/state/{namespace}/{key} | GET /v1/status
         | GET /v1/application-jobs
+        | GET /v1/jobs/{name}/revisions | GET /v1/jobs/{name}/revisions/{number} | GET /v1/jobs/{name}/diff
         | GET /v1/snapshot | GET /v1/tokens | POST /v1/plan
     """,
     "data": """
@@ -79,6 +80,7 @@ ROUTES_BY_SCOPE = {
     "jobs": """
         POST /v1/alerts:silence | POST /v1/workers:import | POST /v1/modules:reload
         | POST /v1/schedulers | POST /v1/application-jobs:declare | POST /v1/application-jobs:withdraw
+        | POST /v1/jobs/{name}:move | POST /v1/jobs/{name}:rollback
         | POST /v1/application-jobs:claim | POST /v1/application-jobs:finish
         | POST /v1/jobs | PUT /v1/jobs/{name} | PATCH /v1/jobs/{name} | DELETE /v1/jobs/{name} | POST /v1/apply
         | PUT /v1/pools/{name} | DELETE /v1/pools/{name} | PUT /v1/calendars/{name} | DELETE /v1/calendars/{name}

@@ -84,6 +84,12 @@ SCRIPT = """
     job resume extra
     job backfill extra --from 2020-01-01T00:00:00Z --to 2020-01-02T00:00:00Z --dry-run
     job failback server
+    job revisions extra
+    job revisions extra 1
+    job revisions extra 1 1
+    job rollback extra 1 --yes
+    job move extra other
+    job move other extra
     job rm extra --yes
     job run load
     run show {id}

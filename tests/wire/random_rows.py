@@ -40,9 +40,11 @@ from peercron.core.commands.jobs import (
     DeleteJob,
     FailBack,
     Fire,
+    MoveJob,
     PauseJob,
     PutJob,
     ResumeJob,
+    RollBackJob,
     StageJobs,
 )
 from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
@@ -330,6 +332,8 @@ COMMANDS: tuple[commands.Command, ...] = (
     ResumeCluster(1_800_000_000_000),
     PutJob(dataclasses.replace(CALL, max_failures=policies.MaxFailures(5, percent=True))),
     RunJob("ops/nightly", again="12/2000", failed_only=True),
+    RollBackJob("ops/nightly", 3, 9),
+    MoveJob("ops/nightly", "billing", "daily", 9, CALL, paused=True),
     PutJob(dataclasses.replace(CALL, shards=8)),
     PutJob(dataclasses.replace(CALL, workers=("web", "db"))),
     CreateToken("web-hosts", bytes(range(32)), (Scope.WORKER,), 0, "web"),

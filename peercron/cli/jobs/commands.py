@@ -1,6 +1,6 @@
 """peercron job: show jobs, run them now, pause, backfill and delete them.
 
-`add`, `edit`, `apply`, `plan`, `export`, `explain`, `simulate` and `history` have modules of their own.
+The other commands have modules of their own.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from peercron.cli.jobs.add import add
 from peercron.cli.jobs.edit import edit
 from peercron.cli.jobs.explain_and_simulate import explain, simulate
 from peercron.cli.jobs.jobs_toml import apply, export, plan
+from peercron.cli.jobs.revisions import move, revisions, rollback
 from peercron.cli.options import Options, common, confirm, duration, name_and_value, options_of, yes_option
 from peercron.cli.output import (
     Column,
@@ -69,7 +70,7 @@ def job() -> None:
     """Manage jobs. Write NAME as namespace/name; the namespace "default" can be left out."""
 
 
-for command in (add, edit, apply, plan, export, explain, simulate, history):
+for command in (add, edit, apply, plan, export, explain, simulate, history, revisions, rollback, move):
     job.add_command(command)
 
 

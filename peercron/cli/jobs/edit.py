@@ -9,13 +9,18 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from peercron.cli.completion import named
+from peercron.cli.errors import conflict_advice
 from peercron.cli.jobs.jobs_toml import apply_changes, plan_changes, print_changes
 from peercron.cli.options import Options, common, options_of
-from peercron.cli.output import print_line, print_message
-from peercron.errors import ConfigError, PeercronError
+from peercron.cli.output import print_line, print_message, short_name
+from peercron.cli.route_paths import job_path
+from peercron.errors import ConfigError, PeercronError, Refused
 
 if TYPE_CHECKING:
+    from peercron.api.jobs import JobView
     from peercron.api.jobs_toml import Change
+
+_EDIT_AGAIN = "`peercron job revisions` shows the other change; edit the job again"
 
 
 @click.command()
@@ -26,9 +31,10 @@ def edit(name: str, yes: bool) -> None:
     """Change a job in your editor ($EDITOR).
 
     The cluster checks the text before it changes anything. If the text has an error, you can open it in the editor
-    again.
+    again. If somebody else changes the job meanwhile, your text is not applied.
     """
     options = options_of()
+    seen: JobView = options.get(job_path(name))
     exported = options.connection().request("GET", "/v1/export", params={"format": "toml", "name": name})
     texts = [exported.body.decode()]
     try:
@@ -37,13 +43,41 @@ def edit(name: str, yes: bool) -> None:
         if not any(change["action"] in ("create", "update") for change in changes):
             print_message(options, "no change")
             return
-        if yes or click.confirm("Apply this?", default=True, err=options.output not in ("table", "wide")):
-            apply_changes(options, document, prune=False)
+        if yes or _confirm(options, "Apply this?"):
+            _save(options, seen, texts[-1], document, changes, yes=yes)
             print_message(options, "applied")
     except (PeercronError, click.Abort):
         if len(texts) > 1:
             print_line(f"your text is kept; to apply it later: peercron apply -f {_keep(texts[-1])}", err=True)
         raise
+
+
+def _confirm(options: Options, question: str) -> bool:
+    return click.confirm(question, default=True, err=options.output not in ("table", "wide"))
+
+
+def _save(
+    options: Options, seen: JobView, text: str, document: dict[str, Any], changes: list[Change], *, yes: bool
+) -> None:
+    """Save the edited text, unless that would overwrite a definition which the user has not seen."""
+    from peercron.client.request_encoding import revision_header
+
+    key, headers = seen["key"], revision_header(seen["revision"])
+    if len(changes) > 1:  # the user has added jobs
+        if options.get(job_path(key))["revision"] != seen["revision"]:
+            raise Refused("conflict", f"job {key} has changed meanwhile; {_EDIT_AGAIN}")
+        apply_changes(options, document, prune=False)
+        return
+    if changes[0]["job"] == key:
+        method, path = "PUT", job_path(key)
+    elif not yes and _confirm(options, f"Move {short_name(key)} to the new name? Otherwise both jobs run."):
+        method, path = "POST", job_path(key, ":move")
+    else:
+        method, path, headers = "POST", "/v1/jobs", {}
+    with conflict_advice(_EDIT_AGAIN):
+        options.connection().request(
+            method, path, text.encode(), headers=headers | {"Content-Type": "application/toml"}
+        )
 
 
 def _keep(text: str) -> str:
@@ -68,5 +102,5 @@ def _edited(options: Options, texts: list[str]) -> tuple[dict[str, Any], list[Ch
             return document, plan_changes(options, document, prune=False)
         except (tomllib.TOMLDecodeError, ConfigError) as error:
             print_line(f"not valid: {error}", err=True)
-            if not click.confirm("Edit again?", default=True, err=options.output not in ("table", "wide")):
+            if not _confirm(options, "Edit again?"):
                 raise click.Abort from None

@@ -17,6 +17,7 @@ from peercron.core.queries.counted_shards import is_event
 from peercron.core.queries.locks import lock_taken
 from peercron.core.queries.member_names_and_sessions import name_to_store
 from peercron.core.queries.retries import start_delay
+from peercron.core.queries.revisions import number_for_run
 from peercron.core.reasons import coded, stored
 from peercron.core.struct_rows import replace
 
@@ -103,6 +104,7 @@ def grant(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> 
         attempts=(*run.attempts, attempt),
         reason="",
         definition=run.definition or job.definition,
+        revision_number=number_for_run(state, job, run),
         not_before_ms=0,
     )
     stop_waiting(state, run.id)

@@ -30,10 +30,15 @@ def apply_for(state: ClusterState, by: str, command: Command, change: Callable[[
     If `by` is empty, the sender is unknown or is the cluster itself. The audit log then gets no entry.
     """
     events, index = state.event_log, state.index
-    if events is None or not by:
+    if not by:
         return change()
-    events.actor = by
+    state.actor = by  # revisions store their author, also on a member that keeps no events
+    if events is not None:
+        events.actor = by
     verdict = change()
+    state.actor = ""
+    if events is None:
+        return verdict
     events.actor = ""
     # A repeated request leaves the index unchanged, and must not get a second audit entry.
     if type(verdict) is Done and state.index != index:

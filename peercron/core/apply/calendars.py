@@ -12,6 +12,7 @@ from peercron.core.limits import CALENDAR_RULES_MAX, CALENDARS_MAX
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.names import is_valid_name
+from peercron.core.preconditions import refusal_of_existence
 from peercron.core.queries.runs import runs_of
 from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_rule
@@ -23,6 +24,9 @@ def set_calendar(state: ClusterState, command: SetCalendar) -> Verdict:
     """Create or replace a calendar. The new rules apply to all slots that have no run or ledger entry yet."""
     if not is_valid_name(command.name):
         return refuse(state.index, Refusal.INVALID, "invalid_resource_name", command.name)
+    exists = command.name in state.calendars
+    if refused := refusal_of_existence(state, "calendar", command.name, if_exists=command.if_exists, exists=exists):
+        return refused
     if not 0 < len(command.rules) <= CALENDAR_RULES_MAX:
         return refuse(state.index, Refusal.INVALID, "calendar_rules", CALENDAR_RULES_MAX)
     problem = next(filter(None, map(flaw_of_rule, command.rules)), "")

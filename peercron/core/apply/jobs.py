@@ -1,10 +1,11 @@
-"""Creates, replaces, deletes, pauses and resumes jobs, runs them by hand, and applies whole files of jobs."""
+"""Creates, changes, moves, deletes, pauses and resumes jobs, runs them by hand, and applies whole files of jobs."""
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable, Iterator
 
-from peercron.core.apply import ledger, placement_history
+from peercron.core.apply import ledger, placement_history, revisions
 from peercron.core.apply.alerts.pings import forget_pings
 from peercron.core.apply.alerts.problems import forget_problems
 from peercron.core.apply.application_jobs.changes import note_change, note_deletion
@@ -24,17 +25,20 @@ from peercron.core.apply.runs import admit, cancel, live_runs_and_shards, overla
 from peercron.core.apply.shards import shards_to_repeat
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands.jobs import ApplyJobs, DeleteJob, PauseJob, PutJob, ResumeJob
+from peercron.core.commands.jobs import ApplyJobs, DeleteJob, MoveJob, PauseJob, PutJob, ResumeJob, RollBackJob
 from peercron.core.commands.runs import RunJob
 from peercron.core.limits import JOBS_MAX, JOBS_PER_APPLY_MAX, JOBS_PER_FILE_MAX, MOVE_DAYS_MAX, REASON_LENGTH_MAX
 from peercron.core.model import params
 from peercron.core.model.flows import ALONE
+from peercron.core.model.history_rows import JobMove
 from peercron.core.model.jobs import Cursor, Definition, Job
 from peercron.core.model.policies import Move
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import AtTrigger
+from peercron.core.preconditions import PRECONDITIONS_LEVEL, is_expected
 from peercron.core.queries.application_jobs import is_application_job
+from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import coded
 from peercron.core.schedule.slots import without_dates
@@ -45,25 +49,106 @@ from peercron.core.validation.jobs import flaw
 @applies(PutJob)
 def put_job(state: ClusterState, command: PutJob) -> Verdict:
     """Create or replace a job. Returns its revision."""
-    definition = command.definition
-    present = find(state, definition.key)
-    problem = flaw(definition, state.level) or _flaw_of_change(present, definition)
-    problem = problem or flaw_of_dependencies(state, {definition.key: definition}, ())
-    problem = problem or unknown_calendar(state, (definition,))
-    if problem:
-        return Refused(state.index, Refusal.INVALID, problem)
-    revision = present.revision if present is not None else 0
-    if command.if_revision not in (None, revision):
-        return _conflict(state, definition.key, present)
-    if present is None and len(state.jobs) >= JOBS_MAX:
-        return _too_many(state)
-    no_room = too_many_listeners(state, (definition,))
-    if no_room:
-        return Refused(state.index, Refusal.LIMIT, no_room)
-    job = _put(state, present, definition, uid=f"{state.index:x}")
+    present = find(state, command.definition.key)
+    if refused := refusal_of_put(state, present, command):
+        return refused
+    job = _put(state, present, command.definition, uid=f"{state.index:x}")
     if command.paused is not None:
         _set_paused(state, job, command.paused)
     return Done(state.index, job.revision)
+
+
+def refusal_of_put(state: ClusterState, present: Job | None, command: PutJob) -> Refused | None:
+    """Return why the definition cannot replace `present`, or None if it can. This changes nothing."""
+    definition = command.definition
+    leaving = (present.key,) if present is not None and present.key != definition.key else ()
+    problem = flaw(definition, state.level) or _flaw_of_change(present, definition)
+    problem = problem or flaw_of_dependencies(state, {definition.key: definition}, leaving)
+    problem = problem or unknown_calendar(state, (definition,))
+    if problem:
+        return Refused(state.index, Refusal.INVALID, problem)
+    if not is_expected(state, command.if_revision, present.revision if present is not None else 0):
+        return _conflict(state, definition.key, present, command.if_revision)
+    if present is None and len(state.jobs) >= JOBS_MAX:
+        return _too_many(state)
+    no_room = too_many_listeners(state, (definition,))
+    return Refused(state.index, Refusal.LIMIT, no_room) if no_room else None
+
+
+@applies(RollBackJob)
+def roll_back_job(state: ClusterState, command: RollBackJob) -> Verdict:
+    """Restore an earlier revision. Returns the job's revision, which stays the same if the definitions are equal."""
+    found = plan_rollback(state, command)
+    if isinstance(found, Refused):
+        return found
+    job, number, definition = found
+    if definition != job.definition:
+        job = _edit(state, job, definition, restored=number)
+    return Done(state.index, job.revision)
+
+
+def plan_rollback(state: ClusterState, command: RollBackJob) -> tuple[Job, int, Definition] | Refused:
+    """Return the job, the number of the revision to restore, and the job's next definition. This changes nothing."""
+    job = _find_expected(state, command.key, command.if_revision)
+    if isinstance(job, Refused):
+        return job
+    revision = find_revision(state, job, command.number or job.revision_number - 1)
+    if revision is None:
+        return unknown_revision(state, job, command.number)
+    definition = restored_definition(job, revision)
+    return refusal_of_put(state, job, PutJob(definition)) or (job, revision.number, definition)
+
+
+def unknown_revision(state: ClusterState, job: Job, number: int) -> Refused:
+    """Return the refusal for a revision that is not kept. It names those that are."""
+    oldest = revisions_of(state, job)[0].number
+    if oldest == job.revision_number:
+        return refuse(state.index, Refusal.NOT_FOUND, "only_revision", job.key, oldest)
+    return refuse(state.index, Refusal.NOT_FOUND, "no_revision", job.key, number, oldest, job.revision_number)
+
+
+@applies(MoveJob)
+def move_job(state: ClusterState, command: MoveJob) -> Verdict:
+    """Give a job another key, as a new revision. Returns its uid. Its open problems end, as those of a deleted job."""
+    present = _find_expected(state, command.key, command.if_revision)
+    if isinstance(present, Refused):
+        return present
+    wanted = command.definition or present.definition
+    definition = dataclasses.replace(wanted, namespace=command.namespace, name=command.name)
+    if problem := _obstacle_to_move(state, present, definition.key):
+        return Refused(state.index, Refusal.INVALID, problem)
+    if refused := refusal_of_put(state, present, PutJob(definition)):
+        return refused
+    state.job_uids[definition.key] = state.job_uids.pop(present.key)
+    state.flow_graph = None
+    _forget_key(state, present)
+    if state.unwritten is not None:
+        state.unwritten.append(JobMove(state.now_ms, present.uid, present.key, definition.key))
+    job = _edit(state, present, definition)
+    if command.paused is not None:
+        _set_paused(state, job, command.paused)
+    return Done(state.index, job.uid)
+
+
+def _obstacle_to_move(state: ClusterState, job: Job, key: str) -> str:
+    """Return why the job cannot get this key now, or "". Other jobs, live runs and live flows know a job by its key."""
+    if key in state.job_uids:
+        return coded("move_name_taken", key)
+    if is_application_job(job):
+        return coded("move_application_job", job.key)
+    if followers := state.followers.get(job.key):
+        return coded("move_followers", job.key, state.jobs[followers[0]].key)
+    if job.uid in state.live_runs or any(job.key in steps for steps in state.flow_steps.values()):
+        return coded("move_live_runs", job.key)
+    return ""
+
+
+def _find_expected(state: ClusterState, key: str, if_revision: int | None) -> Job | Refused:
+    """Return the job, or why it is not the expected one. A job that was expected and is gone is a conflict."""
+    job = find(state, key)
+    if not is_expected(state, if_revision, job.revision if job is not None else 0):
+        return _conflict(state, key, job, if_revision)
+    return job if job is not None else _not_found(state, key)
 
 
 @applies(ApplyJobs)
@@ -85,7 +170,7 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
     changed, paused = len(pruned), dict(command.paused)
     for at, (key, definition) in enumerate(wanted.items()):
         before = find(state, key)
-        job = _put(state, before, definition, uid=f"{state.index:x}-{at}")
+        job = _put(state, before, definition, uid=f"{state.index:x}-{at}", is_applied=True)
         if key in paused:
             _set_paused(state, job, paused[key])
         changed += state.jobs[job.uid] is not before
@@ -98,8 +183,8 @@ def delete_job(state: ClusterState, command: DeleteJob) -> Verdict:
     job = find(state, command.key)
     if job is None:
         return _not_found(state, command.key)
-    if command.if_revision not in (None, job.revision):
-        return _conflict(state, command.key, job)
+    if not is_expected(state, command.if_revision, job.revision):
+        return _conflict(state, command.key, job, command.if_revision)
     problem = flaw_of_dependencies(state, {}, (job.key,))
     if problem:
         return Refused(state.index, Refusal.CONFLICT, problem)
@@ -220,15 +305,18 @@ def find(state: ClusterState, key: str) -> Job | None:
     return state.jobs[uid] if uid is not None else None
 
 
-def _put(state: ClusterState, present: Job | None, definition: Definition, *, uid: str) -> Job:
+def _put(
+    state: ClusterState, present: Job | None, definition: Definition, *, uid: str, is_applied: bool = False
+) -> Job:
     """Create the job or replace its definition. If the definition is the same, the job stays unchanged."""
     if present is None:
-        return _create(state, definition, uid)
-    return present if present.definition == definition else _edit(state, present, definition)
+        return _create(state, definition, uid, is_applied=is_applied)
+    return present if present.definition == definition else _edit(state, present, definition, is_applied=is_applied)
 
 
-def _create(state: ClusterState, definition: Definition, uid: str) -> Job:
+def _create(state: ClusterState, definition: Definition, uid: str, *, is_applied: bool) -> Job:
     job = Job(uid, definition, revision=state.index, created_ms=state.now_ms, updated_ms=state.now_ms)
+    job = revisions.as_first_revision(state, job, is_applied=is_applied)
     key = definition.key
     state.jobs[uid] = job
     state.job_uids[key] = uid
@@ -244,8 +332,11 @@ def _create(state: ClusterState, definition: Definition, uid: str) -> Job:
     return job
 
 
-def _edit(state: ClusterState, present: Job, definition: Definition) -> Job:
+def _edit(
+    state: ClusterState, present: Job, definition: Definition, *, is_applied: bool = False, restored: int = 0
+) -> Job:
     job = replace(present, definition=definition, revision=state.index, updated_ms=state.now_ms)
+    job = revisions.as_next_revision(state, present, job, is_applied=is_applied, restored=restored)
     state.jobs[job.uid] = job
     if definition.trigger != present.definition.trigger:
         cursor = state.cursors[job.uid]
@@ -310,14 +401,20 @@ def _delete(state: ClusterState, job: Job) -> None:
     note_deletion(state, job)
     placement_history.forget(state, job.uid)
     unfollow_upstreams(state, job)
-    state.ended_flows.pop(job.uid, None)
-    forget_problems(state, key)
+    _forget_key(state, job)
     forget_pings(state, job.uid)
-    state.streaks.pop(job.uid, None)
+    revisions.forget_revisions(state, job.uid)
     for run in live_runs(state, job.uid):
         cancel(state, run, coded("job_deleted", key))
     ledger.drop_oldest_deleted_jobs(state)
     state.touch(job.uid)
+
+
+def _forget_key(state: ClusterState, job: Job) -> None:
+    """Drop the rows that name the job by its key, and the streak that has led to its problems."""
+    state.ended_flows.pop(job.uid, None)
+    forget_problems(state, job.key)
+    state.streaks.pop(job.uid, None)
 
 
 def _set_paused(state: ClusterState, job: Job, paused: bool) -> None:
@@ -395,7 +492,9 @@ def _not_found(state: ClusterState, key: str) -> Refused:
     return refuse(state.index, Refusal.NOT_FOUND, "no_job", key)
 
 
-def _conflict(state: ClusterState, key: str, present: Job | None) -> Refused:
+def _conflict(state: ClusterState, key: str, present: Job | None, if_revision: int | None) -> Refused:
+    if if_revision == 0 and state.level >= PRECONDITIONS_LEVEL:
+        return refuse(state.index, Refusal.CONFLICT, "exists_already", "job", key)
     detail = coded("job_revision", key, present.revision) if present is not None else coded("no_job", key)
     return Refused(state.index, Refusal.CONFLICT, detail)
 

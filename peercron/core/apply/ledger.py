@@ -100,6 +100,7 @@ def record_run(state: ClusterState, run: Run) -> None:
         member=last[0].member if last else "",
         token=last[0].token if last else 0,
         decided_ms=state.now_ms,
+        revision_number=run.revision_number,
     )
     note_run(state, run, entry)
     _record(state, run.job_uid, entry)

@@ -44,6 +44,7 @@ from peercron.core.limits import (
 from peercron.core.model.message_queues import DEAD_LETTER_SUFFIX, Item, Queue
 from peercron.core.model.runs import RunState
 from peercron.core.names import is_valid_name
+from peercron.core.preconditions import is_expected
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import coded
 
@@ -246,7 +247,7 @@ def put_queue(state: ClusterState, command: PutQueue) -> Verdict:
     key = f"{command.namespace}/{command.name}"
     present = state.queues.get(key)
     revision = present.revision if present is not None else 0
-    if command.if_revision not in (None, revision):
+    if not is_expected(state, command.if_revision, revision):
         return refuse(state.index, Refusal.CONFLICT, "queue_revision", key, revision)
     refused = refused_queue(state, command.namespace, command.name) or _refused_settings(state, command)
     if refused is not None:

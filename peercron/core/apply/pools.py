@@ -12,6 +12,7 @@ from peercron.core.limits import POOL_SIZE_MAX, POOLS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run
 from peercron.core.names import is_valid_name
+from peercron.core.preconditions import refusal_of_existence
 from peercron.core.queries.capacity import job_full, pool_full, pool_use
 from peercron.core.queries.retries import start_delay
 
@@ -21,6 +22,9 @@ def set_pool(state: ClusterState, command: SetPool) -> Verdict:
     """Create or resize a pool. Returns its size. If the pool now has room, the planner starts waiting runs."""
     if not is_valid_name(command.name):
         return refuse(state.index, Refusal.INVALID, "invalid_resource_name", command.name)
+    exists = command.name in state.pools
+    if refused := refusal_of_existence(state, "pool", command.name, if_exists=command.if_exists, exists=exists):
+        return refused
     if not 0 <= command.size <= POOL_SIZE_MAX:
         return refuse(state.index, Refusal.INVALID, "pool_size_range", POOL_SIZE_MAX)
     if command.name not in state.pools and len(state.pools) >= POOLS_MAX:

@@ -22,6 +22,7 @@ from peercron.core.placement.modes.parallel import absent_nodes, shard_members
 from peercron.core.placement.shard_actions import member_of_shard, shard_id
 from peercron.core.queries.capacity import ROOM_LEVEL
 from peercron.core.queries.counted_shards import counts_shards, has_failed_on_node
+from peercron.core.queries.revisions import number_for_run
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.workers import worker_named
 from peercron.core.reasons import coded, stored
@@ -115,6 +116,7 @@ def _begin(state: ClusterState, run: Run, job: Job, present: Sequence[Member], *
         state=RunState.RUNNING,
         reason="",
         definition=definition,
+        revision_number=number_for_run(state, job, run),
         not_before_ms=0,
         shards=shards,
         barrier_by_ms=by_ms,
@@ -134,6 +136,7 @@ def add_shard(state: ClusterState, parent: Run, n: int, member_id: str) -> None:
         *(name, parent.job_uid, parent.job_key, parent.slot_ms, parent.manual, RunState.QUEUED),
         created_ms=state.now_ms,
         definition=parent.definition,
+        revision_number=parent.revision_number,
         params=parent.params,
         parent=parent.id,
         shard=n,

@@ -16,6 +16,7 @@ from peercron.core.limits import KEY_BYTES_MAX, KEYS_MAX, NAME_LENGTH_MAX, NUMBE
 from peercron.core.model.leases import Lease, LeaseKind
 from peercron.core.model.shared_state import Key
 from peercron.core.names import is_valid_name
+from peercron.core.preconditions import is_expected
 from peercron.core.reasons import coded
 
 #: An integer in JSON, with the white space that editors and `echo` add.
@@ -27,7 +28,7 @@ def put_key(state: ClusterState, command: PutKey) -> Verdict:
     """Write a key. Returns its revision. If the key exists, the command's TTL replaces the key's old TTL."""
     index, namespace, name = state.index, command.namespace, command.key
     present = state.keys.get(namespace, {}).get(name)
-    if command.if_revision is not None and command.if_revision != (present.revision if present is not None else 0):
+    if not is_expected(state, command.if_revision, present.revision if present is not None else 0):
         return _conflict(index, name, present)
     if len(command.value) > VALUE_BYTES_MAX:
         return refuse(index, Refusal.LIMIT, "value_too_large", len(command.value), VALUE_BYTES_MAX)
@@ -65,7 +66,7 @@ def delete_key(state: ClusterState, command: DeleteKey) -> Verdict:
     present = state.keys.get(command.namespace, {}).get(command.key)
     if present is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_key", command.namespace, command.key)
-    if command.if_revision is not None and command.if_revision != present.revision:
+    if not is_expected(state, command.if_revision, present.revision):
         return _conflict(state.index, command.key, present)
     if present.lease:
         drop_lease(state, present.lease)

@@ -32,6 +32,8 @@ class SetChannel(Command):
     quiet: str = ""
     timezone: str = ""
     token: Reference | None = since(4, default=None)
+    #: Refuse the command (conflict) unless the channel exists (True) or is new (False). None: do not check.
+    if_exists: bool | None = since(4, default=None)
 
 
 @command("delete_channel", since=3)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from peercron.core.commands.declaration import NAME, Bound, Command, command
 from peercron.core.limits import CALENDAR_RULE_LENGTH_MAX, CALENDAR_RULES_MAX
+from peercron.core.stored_format import since
 
 
 @command("set_calendar", since=2, bounds={"name": NAME, "rules": Bound(CALENDAR_RULES_MAX * CALENDAR_RULE_LENGTH_MAX)})
@@ -12,6 +13,8 @@ class SetCalendar(Command):
 
     name: str
     rules: tuple[str, ...]
+    #: Refuse the command (conflict) unless the calendar exists (True) or is new (False). None: do not check.
+    if_exists: bool | None = since(4, default=None)
 
 
 @command("delete_calendar", since=2)

@@ -15,9 +15,35 @@ class PutJob(Command):
 
     definition: Definition
     #: Refuse the command (conflict) unless the job has this revision. 0: the job must not exist.
-    #: None: do not check.
+    #: ANY_REVISION: it must exist. None: do not check.
     if_revision: int | None = None
     #: True: also pause the job. False: also resume the job. None: do neither.
+    paused: bool | None = None
+
+
+@command("roll_back_job", since=4)
+class RollBackJob(Command):
+    """Give a job the definition of an earlier revision, as a new revision."""
+
+    key: str
+    #: Number of the revision to restore. 0: the one before the current one.
+    number: int = 0
+    #: Refuse the command (conflict) unless the job has this revision. None: do not check.
+    if_revision: int | None = None
+
+
+@command("move_job", since=4)
+class MoveJob(Command):
+    """Give a job another name or namespace. It keeps its uid, and with it its cursor, its runs and its revisions."""
+
+    key: str
+    namespace: str
+    name: str
+    #: Refuse the command (conflict) unless the job has this revision. None: do not check.
+    if_revision: int | None = None
+    #: The job's new definition, whose name and namespace are ignored. None: only these two change.
+    definition: Definition | None = None
+    #: As in PutJob.
     paused: bool | None = None
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.commands.declaration import NAME, Command, command
+from peercron.core.stored_format import since
 
 
 @command("set_pool", since=2, bounds={"name": NAME})
@@ -14,6 +15,8 @@ class SetPool(Command):
 
     name: str
     size: int
+    #: Refuse the command (conflict) unless the pool exists (True) or is new (False). None: do not check.
+    if_exists: bool | None = since(4, default=None)
 
 
 @command("delete_pool", since=2)

@@ -44,6 +44,8 @@ class HistoryRow:
     #: Token of the attempt that explains the outcome (`Run.final_attempt`). The name of the output file contains this
     #: token. 0: there was no attempt.
     token: int = 0
+    #: As in `Run`.
+    revision_number: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,4 +59,14 @@ class Incident:
     name: str
 
 
-Unwritten = HistoryRow | Incident
+@dataclass(frozen=True, slots=True)
+class JobMove:
+    """A job has got another key. Its rows follow it."""
+
+    at_ms: int
+    job_uid: str
+    old_key: str
+    key: str
+
+
+Unwritten = HistoryRow | Incident | JobMove

@@ -169,6 +169,12 @@ class Job:
     #: The note of the person who paused the job.
     pause_note: str = since(3, default="")
     paused_by: str = since(3, default="")
+    #: The fields below describe the current revision; see `model.revisions.Revision`.
+    revision_number: int = since(4, default=1)
+    changed_ms: int = since(4, default=0)
+    changed_by: str = since(4, default="")
+    is_applied: bool = since(4, default=False)
+    restored: int = since(4, default=0)
 
     @property
     def key(self) -> str:

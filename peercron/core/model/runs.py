@@ -177,6 +177,8 @@ class Run:
     #: If the run repeats only the failed shards of another run: all shards of that run by number, each as (member id,
     #: whether it succeeded). Empty: the run does the whole work, or has begun.
     earlier: tuple[tuple[str, bool], ...] = since(4, default=())
+    #: Number of the job's revision with which the run began. 0: unknown, or the run has not begun.
+    revision_number: int = since(4, default=0)
 
     @property
     def is_pinned_shard(self) -> bool:
@@ -223,3 +225,5 @@ class LedgerEntry:
     #: Token of the last attempt. 0: there was no attempt.
     token: int
     decided_ms: int
+    #: As in `Run`.
+    revision_number: int = since(4, default=0)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.history_rows import HistoryRow
+from peercron.core.model.history_rows import HistoryRow, JobMove
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_runs import id_of_packed, unpack_entry, unpack_run
@@ -46,6 +46,7 @@ def row_of_run(state: ClusterState, run: Run) -> HistoryRow:
         cpu_ms=sum([attempt.cpu_ms for attempt in tries]) or None,
         peak_bytes=max([attempt.peak_bytes for attempt in tries], default=0) or None,
         token=last.token if last is not None else 0,
+        revision_number=run.revision_number,
     )
 
 
@@ -65,6 +66,7 @@ def row_of_entry(state: ClusterState, job_uid: str, job_key: str, entry: LedgerE
         ended_ms=entry.decided_ms,
         flow=flow,
         token=entry.token,
+        revision_number=entry.revision_number,
     )
 
 
@@ -96,6 +98,15 @@ def known_rows(
             rows.append(row_of_entry(state, job_uid, key, entry))
             is_whole = is_whole and not entry.attempts
     return rows, is_whole
+
+
+def known_moves(state: ClusterState, job_uid: str) -> list[JobMove]:
+    """Return a move from each former key of the job that its revisions still name. Another thread may call this."""
+    job = state.jobs.get(job_uid)
+    if job is None:
+        return []
+    keys = dict.fromkeys([revision.definition.key for revision in state.revisions.get(job_uid, ())])
+    return [JobMove(job.changed_ms, job_uid, key, job.key) for key in keys if key != job.key]
 
 
 def _nodes_text(state: ClusterState, tries: Sequence[Attempt]) -> str:

@@ -25,6 +25,7 @@ def run_of_row(row: HistoryRow) -> Run:
         finished_ms=row.ended_ms,
         reason=row.reason,
         flow=row.flow,
+        revision_number=row.revision_number,
     )
 
 
@@ -59,6 +60,8 @@ def history_view(row: HistoryRow, now_ms: int) -> EndedRun:
         "cpu_ms": row.cpu_ms,
         "peak_bytes": row.peak_bytes,
     }
+    if row.revision_number:
+        view["revision_number"] = row.revision_number
     if others:
         view["more_nodes"] = others
     return view

@@ -19,6 +19,7 @@ from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_flows import flow_of_slot
 from peercron.core.queries.pauses import shown_end_ms
 from peercron.core.queries.queue_item_runs import item_of
+from peercron.core.queries.revisions import last_change
 from peercron.core.queries.runs import find_entry, find_run, last_entry
 from peercron.core.reasons import code_of, words
 from peercron.core.reasons.outcomes import attempt_code, outcome_code
@@ -85,6 +86,8 @@ def run_view(state: ClusterState, run: Run) -> RunView:
         "output_tail": run.attempts[-1].output_tail if run.attempts else "",
         "flow": "" if run.flow == ALONE else run.flow,
     }
+    if run.revision_number:
+        view["revision_number"] = run.revision_number
     if item := item_of(state, run):
         view["queue"], view["item"] = item["queue"], item["item"]
     if payload := _payload_view(state, run):
@@ -212,6 +215,7 @@ def job_view(state: ClusterState, job: Job, definition: jobs_api.JobDefinition) 
         "uid": job.uid,
         "key": job.key,
         "revision": job.revision,
+        **change_view(job),
         "paused": job.paused,
         **pause_view(job),
         "created_at": instant(job.created_ms),
@@ -235,6 +239,17 @@ def upcoming_slot(state: ClusterState, job: Job) -> int | None:
         return upcoming_slot_of(job, state.cursors[job.uid], state.calendars)
     except ScheduleError:  # for example, the time zone data of this node is too old for the trigger
         return None
+
+
+def change_view(job: Job) -> jobs_api.ChangeView:
+    """Return the number, the time and the author of the job's current revision."""
+    change = last_change(job)
+    view: jobs_api.ChangeView = {"revision_number": change.number, "changed_at": instant(change.at_ms)}
+    if change.author:
+        view["changed_by"] = change.author
+    if change.source:
+        view["changed_from"] = change.source
+    return view
 
 
 def pause_view(job: Job) -> jobs_api.PauseView:
@@ -263,7 +278,7 @@ def _placement_view(state: ClusterState, job: Job) -> jobs_api.JobDetails:
 
 def ledger_view(state: ClusterState, entry: LedgerEntry) -> jobs_api.LedgerEntry:
     """Return the JSON of a ledger entry."""
-    return {
+    view: jobs_api.LedgerEntry = {
         "run": entry.run_id,
         "slot": entry.slot_ms,
         "scheduled_for": instant(entry.slot_ms),
@@ -276,6 +291,9 @@ def ledger_view(state: ClusterState, entry: LedgerEntry) -> jobs_api.LedgerEntry
         "token": entry.token or None,
         "decided_at": instant(entry.decided_ms),
     }
+    if entry.revision_number:
+        view["revision_number"] = entry.revision_number
+    return view
 
 
 def member_view(state: ClusterState, member: Member) -> MemberView:
@@ -337,5 +355,6 @@ def _run_view_of_entry(state: ClusterState, entry: LedgerEntry, job_key: str, fl
         finished_ms=entry.decided_ms,
         reason=entry.reason,
         flow=flow,
+        revision_number=entry.revision_number,
     )
     return run_view(state, ended)

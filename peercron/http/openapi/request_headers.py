@@ -26,7 +26,7 @@ HEADERS: Final[Mapping[str, Schema]] = MappingProxyType(
             pattern="^[0-9]{1,18}$",
         ),
         "If-Match": text(
-            "an ETag: write only if the object still has this revision; *: write in any case",
+            "an ETag: write only if the object still has this revision; *: write only if it exists",
             pattern=r'^(\*|(W/)?"[0-9]{1,18}"|[0-9]{1,18})?$',
             examples=["*"],
         ),

@@ -25,6 +25,7 @@ from peercron.core.views.json_rows import instant
 from peercron.http.commit import commit
 from peercron.http.endpoints import serves
 from peercron.http.interfaces import BACKGROUND, CLOCK, node_of
+from peercron.http.preconditions import expected_existence
 from peercron.http.request_parameters import fresh_state
 from peercron.http.response import encoded_list
 from peercron.jobspec.references import parse_reference, render_reference
@@ -101,7 +102,8 @@ async def put_channel(request: web.Request, body: api.ChannelBody) -> api.Channe
         token = parse_reference("token", body.token, lambda key, flaw: flaws.append(errors.Problem(key, flaw)), ())
     if flaws:
         raise errors.ConfigError(flaws)
-    await commit(request, SetChannel(name, kind, body.target, body.file, body.digest, body.quiet, body.timezone, token))
+    settings = (body.target, body.file, body.digest, body.quiet, body.timezone, token)
+    await commit(request, SetChannel(name, kind, *settings, expected_existence(request, "channel")))
     return _channel_view(node_of(request).state, name)
 
 

@@ -15,6 +15,7 @@ from peercron.errors import Refused
 from peercron.http.commit import commit
 from peercron.http.endpoints import serves
 from peercron.http.interfaces import node_of
+from peercron.http.preconditions import expected_existence
 from peercron.http.request_parameters import fresh_state
 
 
@@ -43,7 +44,7 @@ async def get_calendar(request: web.Request, _: NoQuery) -> api.Calendar:
 async def put_calendar(request: web.Request, body: api.CalendarBody) -> api.Calendar:
     """Create a calendar or replace its days."""
     name = request.match_info["name"]
-    await commit(request, SetCalendar(name, tuple(body.days)))
+    await commit(request, SetCalendar(name, tuple(body.days), expected_existence(request, "calendar")))
     return calendar_view(node_of(request).state, name)
 
 

@@ -1,4 +1,4 @@
-"""Routes of jobs: create, read, change, delete, run and pause them; their next slots, runs and past outcomes."""
+"""Routes of jobs: create, read, change, move, delete and run them; their pauses, next slots, runs and past outcomes."""
 
 from __future__ import annotations
 
@@ -17,13 +17,14 @@ from peercron.api.parameters import instant_ms
 from peercron.api.runs import RunList, StartedRun
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
-from peercron.core.commands.jobs import DeleteJob, FailBack, PauseJob, PutJob, ResumeJob
+from peercron.core.commands.jobs import DeleteJob, FailBack, MoveJob, PauseJob, PutJob, ResumeJob
 from peercron.core.commands.runs import RunJob
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import CronTrigger
+from peercron.core.preconditions import ANY_REVISION
 from peercron.core.queries.job_nodes import owner
 from peercron.core.queries.runs import entries_of, runs_of
 from peercron.core.reasons import words
@@ -44,8 +45,9 @@ from peercron.http.commit import commit
 from peercron.http.endpoints import Reply, serves
 from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK, node_of
+from peercron.http.job_bodies import json_or_toml, only_job
+from peercron.http.preconditions import expected_revision, revision_to_delete, revision_to_replace
 from peercron.http.request_parameters import (
-    expected_revision,
     fresh_state,
     with_namespace,
 )
@@ -156,17 +158,27 @@ async def explain_job(request: web.Request, _: NoQuery) -> api.Explanation:
 
 @serves(api.CREATE)
 async def create_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
-    """Create a job from a definition as in jobs.toml. Fails with `conflict` if the name is taken."""
-    spec = read_job(await json_body(request))
+    """Create a job from a definition as in jobs.toml. Fails with `conflict` if the name is taken.
+
+    A body in TOML is a jobs.toml with one job.
+    """
+    body = await json_or_toml(request)
+    spec = only_job(body) if request.content_type == api.TOML else read_job(body)
     return await _put_job(request, spec, revision=0, status=201)
 
 
 @serves(api.PUT)
 async def replace_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
-    """Create or replace a job. The body may repeat the name from the path."""
-    spec = _read_spec(request, await json_body(request))
+    """Create or replace a job. The body may repeat the name from the path. In TOML, it is a jobs.toml with one job."""
+    body = await json_or_toml(request)
+    spec = _named_in_path(request, only_job(body)) if request.content_type == api.TOML else _read_spec(request, body)
+
+    def present(state: ClusterState) -> int:
+        return state.jobs[state.job_uids[spec.key]].revision if spec.key in state.job_uids else 0
+
+    revision = await revision_to_replace(request, present)
     exists = spec.key in node_of(request).state.job_uids
-    return await _put_job(request, spec, revision=expected_revision(request), status=200 if exists else 201)
+    return await _put_job(request, spec, revision=revision, status=200 if exists or revision else 201)
 
 
 @serves(api.PATCH)
@@ -176,17 +188,41 @@ async def patch_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
     job = find_job(await fresh_state(request), job_key(request))
     revision = expected_revision(request)
     spec = _read_spec(request, _merge(render_job(job.definition), patch))
-    return await _put_job(request, spec, revision=job.revision if revision is None else revision)
+    return await _put_job(request, spec, revision=job.revision if revision in (None, ANY_REVISION) else revision)
+
+
+@serves(api.MOVE)
+async def move_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
+    """Give a job the `name` and `namespace` in the body. It keeps its uid, its runs and its revisions.
+
+    If the body has further keys, it is the job's whole new definition. Refused if the name is taken, if another job
+    names this one in `after`, or while it has a live run or flow.
+    """
+    body, key, revision = await json_or_toml(request), job_key(request), expected_revision(request)
+    if isinstance(body, dict) and body.keys() <= {"name", "namespace"}:
+        named = read_job(body | {"shell": "true"}).definition  # checks the name; only a whole job can be read
+        command = MoveJob(key, named.namespace, named.name, revision)
+    else:
+        spec = only_job(body) if request.content_type == api.TOML else read_job(_without_view_fields(body))
+        wanted = spec.definition
+        command = MoveJob(key, wanted.namespace, wanted.name, revision, wanted, spec.paused)
+    await commit(request, command)
+    return _saved_job(request, f"{command.namespace}/{command.name}", new=False, status=200, located=True)
 
 
 def _read_spec(request: web.Request, body: Any) -> JobSpec:
-    key = job_key(request)
-    namespace, _, name = key.partition("/")
+    namespace, _, name = job_key(request).partition("/")
+    return _named_in_path(request, read_job({"name": name, "namespace": namespace} | _without_view_fields(body)))
+
+
+def _without_view_fields(body: Any) -> dict[str, Any]:
     if not isinstance(body, dict):
         raise ConfigError([Problem("", "the body must be a JSON object")])
-    definition = {field: value for field, value in body.items() if field not in api.VIEW_FIELDS}
-    spec = read_job({"name": name, "namespace": namespace} | definition)
-    if spec.key != key:
+    return {field: value for field, value in body.items() if field not in api.VIEW_FIELDS}
+
+
+def _named_in_path(request: web.Request, spec: JobSpec) -> JobSpec:
+    if spec.key != (key := job_key(request)):
         raise ConfigError([Problem("name", f"must be the name in the path, {key}, not {spec.key}")])
     return spec
 
@@ -208,14 +244,19 @@ async def _put_job(
 ) -> Reply[api.JobView]:
     new = spec.key not in node_of(request).state.job_uids
     await commit(request, PutJob(spec.definition, revision, spec.paused))
+    return _saved_job(request, spec.key, new=new, status=status, located=status == 201)
+
+
+def _saved_job(request: web.Request, key: str, *, new: bool, status: int, located: bool) -> Reply[api.JobView]:
+    """Return the response to a change of a definition. `located`: it has the header Location."""
     state = node_of(request).state
-    job = find_job(state, spec.key)
+    job = find_job(state, key)
     view, about = job_view(state, job), preview(state, job.definition, request.app[CLOCK].wall_ms(), job.uid, new=new)
     if "in_words" in about:
         view["in_words"] = about["in_words"]
     if "notes" in about:
         view["notes"] = about["notes"]
-    location = {"Location": f"/v1/jobs/{quote(spec.key, safe='')}"} if status == 201 else {}
+    location = {"Location": f"/v1/jobs/{quote(key, safe='')}"} if located else {}
     return Reply(view, status=status, headers=revision_etag(job.revision) | location)
 
 
@@ -223,7 +264,7 @@ async def _put_job(
 async def delete_job(request: web.Request, _: NoQuery) -> api.JobDeleted:
     """Delete a job, and cancel its live runs. For a while, its runs can still be read."""
     key = job_key(request)
-    done = await commit(request, DeleteJob(key, expected_revision(request)))
+    done = await commit(request, DeleteJob(key, revision_to_delete(request)))
     return {"deleted": key, "uid": str(done.value)}
 
 

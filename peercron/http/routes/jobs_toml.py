@@ -4,24 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from typing import Any
 
 from aiohttp import web
 
 from peercron.api import jobs_toml as api
 from peercron.api.jobs_toml import TOML
-from peercron.core.apply.jobs import checks_of_file
+from peercron.core.apply.jobs import checks_of_file, find, refusal_of_put
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands.jobs import StageJobs
+from peercron.core.commands.jobs import PutJob, StageJobs
 from peercron.core.feature_level import SINCE, objection
 from peercron.core.model.jobs import Job
 from peercron.core.reasons import words
+from peercron.doctor.draft_preview import DRAFT_RUNS_SHOWN, draft_details
 from peercron.doctor.job_preview import PREVIEWS_MAX, preview
 from peercron.errors import ConfigError, Problem, Refused
-from peercron.http.body_fields import json_body
 from peercron.http.endpoints import serves, serves_response
-from peercron.http.errors import BadRequest
 from peercron.http.interfaces import CLOCK
+from peercron.http.job_bodies import json_or_toml, only_job
 from peercron.http.jobs_toml_commit import commit_job_file
 from peercron.http.request_parameters import (
     fresh_state,
@@ -30,20 +29,24 @@ from peercron.http.request_parameters import (
 from peercron.http.response import encoded_list, json_response
 from peercron.http.routes.jobs import chosen_jobs, find_job
 from peercron.jobspec.commands import apply_command
-from peercron.jobspec.jobs_toml import parse_jobs, to_toml
+from peercron.jobspec.jobs_toml import to_toml
 from peercron.jobspec.parse import JobsDocument, JobSpec, document_steps
 from peercron.jobspec.references import with_references_apart
 from peercron.jobspec.render import render_head, render_job
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
-from peercron.text.decoding import TextError, decode_text
 
 #: Largest job file. The usual limit for bodies, `app.BODY_BYTES_MAX`, is lower.
 FILE_BYTES_MAX = 32 * 1024 * 1024
 
 
 @serves(api.PLAN)
-async def plan(request: web.Request, query: api.PruneQuery) -> api.Plan:
-    """Show what `apply` would do with the same body, without changing anything. Reports the same errors as `apply`."""
+async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
+    """Show what `apply` would do with the same body, without changing anything. Reports the same errors as `apply`.
+
+    With ?draft=1, the file has one job, which is compared with the job that ?replaces= names.
+    """
+    if query.draft:
+        return {"changes": [await _plan_draft(request, query)]}
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, prune = await _read_document(request, query.prune), query.prune
     state, command = await fresh_state(request), apply_command(document, prune)
@@ -60,6 +63,25 @@ async def plan(request: web.Request, query: api.PruneQuery) -> api.Plan:
         raise Refused("unsupported", words(detail))
     await asyncio.sleep(0)
     return {"changes": await _changes(request, state, document, owned)}
+
+
+async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
+    """Return the change that saving a draft would make. If the edited job was deleted meanwhile, the draft is new."""
+    spec, state = only_job(await json_or_toml(request)), await fresh_state(request)
+    job = find(state, with_namespace(query.replaces)) if query.replaces else None
+    command = PutJob(spec.definition)
+    # A job that others follow cannot move, but the draft may still be saved as a copy.
+    if refused := refusal_of_put(state, find(state, spec.key), command):
+        raise Refused(refused.code.value, words(refused.detail))
+    if detail := objection(state, command):
+        raise Refused("unsupported", words(detail))
+    change = _difference(job, spec) if job is not None else api.Change(job=spec.key, action="create")
+    now_ms, uid = request.app[CLOCK].wall_ms(), job.uid if job is not None else ""
+    previewed: api.Preview = change
+    previewed.update(preview(state, spec.definition, now_ms, uid, new=job is None, runs=DRAFT_RUNS_SHOWN))
+    detailed: api.Draft = change
+    detailed.update(await draft_details(state, spec, job, now_ms, query.timezone))
+    return change
 
 
 @serves(api.APPLY)
@@ -95,7 +117,7 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
 
 async def _read_document(request: web.Request, prune: bool) -> JobsDocument:
     """Return the job file in the body."""
-    document = await _read_cooperatively(await _body(request))
+    document = await _read_cooperatively(await json_or_toml(request))
     if prune and not document.owner:
         # Without an owner, pruning would delete jobs that other people created by hand.
         raise ConfigError(
@@ -114,17 +136,6 @@ async def _read_cooperatively(body: object) -> JobsDocument:
     async for _ in iterate_cooperatively(steps()):
         pass
     return found[0]
-
-
-async def _body(request: web.Request) -> Any:
-    if request.content_type != TOML:
-        return await json_body(request)
-    try:
-        return await asyncio.to_thread(parse_jobs, decode_text(await request.read()))
-    except TextError as error:
-        raise BadRequest("body", str(error)) from None
-    except (ValueError, RecursionError) as error:
-        raise BadRequest("body", f"is not TOML: {error}") from None
 
 
 async def _owned_jobs(state: ClusterState, document: JobsDocument, prune: bool) -> list[Job]:

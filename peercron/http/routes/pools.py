@@ -13,6 +13,7 @@ from peercron.errors import Refused
 from peercron.http.commit import commit
 from peercron.http.endpoints import serves
 from peercron.http.interfaces import node_of
+from peercron.http.preconditions import expected_existence
 from peercron.http.request_parameters import fresh_state
 
 
@@ -42,7 +43,7 @@ async def get_pool(request: web.Request, _: NoQuery) -> api.Pool:
 async def put_pool(request: web.Request, body: api.PoolBody) -> api.Pool:
     """Create a pool or change its size."""
     name = request.match_info["name"]
-    await commit(request, SetPool(name, body.size))
+    await commit(request, SetPool(name, body.size, expected_existence(request, "pool")))
     return pool_view(node_of(request).state, name)
 
 

@@ -36,8 +36,8 @@ from peercron.http.commit import commit, was_committed_before
 from peercron.http.disconnects import is_disconnected
 from peercron.http.endpoints import Reply, serves
 from peercron.http.interfaces import QUEUE_WAITERS, node_of
+from peercron.http.preconditions import revision_to_replace
 from peercron.http.request_parameters import (
-    expected_revision,
     fresh_state,
     path_key,
 )
@@ -103,16 +103,17 @@ def _find_queue(state: ClusterState, key: str) -> Queue:
 @serves(api.PUT)
 async def put_queue(request: web.Request, body: api.QueueBody) -> Reply[api.QueueView]:
     """Create a queue, or replace its settings. A missing setting gets its default."""
+    key = path_key(request)
     command = PutQueue(
         *_namespace_and_name(request),
         millis(body.visibility),
         body.max_attempts,
         body.dead_letters or "",
-        expected_revision(request),
+        await revision_to_replace(request, lambda state: state.queues[key].revision if key in state.queues else 0),
     )
     done = await commit(request, command)
     state = node_of(request).state
-    view = queue_view(state, _find_queue(state, path_key(request)))
+    view = queue_view(state, _find_queue(state, key))
     return Reply(view, headers=revision_etag(int(done.value or 0)))
 
 

@@ -10,6 +10,7 @@ from aiohttp import web
 from peercron.api import shared_state as api
 from peercron.api.endpoint import NoQuery
 from peercron.core.apply.shared_state_history import LEVEL
+from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.model.shared_state import Key
@@ -20,8 +21,8 @@ from peercron.http.body_fields import json_body
 from peercron.http.commit import commit
 from peercron.http.endpoints import Reply, serves, serves_response
 from peercron.http.interfaces import node_of
+from peercron.http.preconditions import revision_to_delete, revision_to_replace
 from peercron.http.request_parameters import (
-    expected_revision,
     fresh_state,
 )
 from peercron.http.response import blocking_response, encoded_list, revision_etag
@@ -105,7 +106,12 @@ async def put_key(request: web.Request, query: api.PutQuery) -> Reply[api.Writte
     value = await request.read()
     if request.content_type == "application/json" and not is_json(value):
         await json_body(request)  # raises an error that says what is wrong with the JSON
-    done = await commit(request, PutKey(namespace, name, value, expected_revision(request), ttl_ms))
+
+    def present(state: ClusterState) -> int:
+        entry = state.keys.get(namespace, {}).get(name)
+        return entry.revision if entry is not None else 0
+
+    done = await commit(request, PutKey(namespace, name, value, await revision_to_replace(request, present), ttl_ms))
     return _written_response(request, done)
 
 
@@ -136,7 +142,7 @@ async def incr_key(request: web.Request, body: api.IncrBody) -> Reply[api.Counte
 async def delete_key(request: web.Request, _: NoQuery) -> api.KeyDeleted:
     """Delete a key. With If-Match, the key must still have that revision."""
     namespace, name = _namespace_and_key(request)
-    await commit(request, DeleteKey(namespace, name, expected_revision(request)))
+    await commit(request, DeleteKey(namespace, name, revision_to_delete(request)))
     return {"deleted": f"{namespace}/{name}"}
 
 

@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from peercron.core.commands.jobs import PutJob
 from peercron.errors import NoLeader
+from peercron.jobspec.parse import read_job
 from tests.cli.conftest import Shell
 
 
@@ -85,3 +87,21 @@ def test_jobs_are_listed_by_state_and_in_order(hello: Shell) -> None:
 def test_an_edit_is_printed_as_json(hello: Shell, tmp_path: Path, command: str, action: str) -> None:
     done = hello("job", "edit", "hello", "--yes", "-o", "json", EDITOR=editor(tmp_path, command))
     assert [change["action"] for change in json.loads(done.stdout)] == [action]
+
+
+def test_an_edit_does_not_revert_a_change_that_was_made_meanwhile(hello: Shell, tmp_path: Path, monkeypatch) -> None:
+    def edit_slowly(text, **_):
+        hello.node_does(hello.node.do(PutJob(read_job({"name": "hello", "every": "5m", "shell": "theirs"}).definition)))
+        return text.replace("5m", "10m")
+
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setattr("click.edit", edit_slowly)
+    failed = hello("job", "edit", "hello", "--yes")
+    assert (failed.exit_code != 0, "your text is kept" in failed.stderr) == (True, True)
+    assert hello.json("job", "show", "hello")["shell"] == "theirs"
+
+
+@pytest.mark.parametrize(("answer", "names"), [("y", ["hi"]), ("n", ["hello", "hi"])])
+def test_a_changed_name_moves_or_copies_the_job(hello: Shell, tmp_path: Path, answer: str, names: list[str]) -> None:
+    hello("job", "edit", "hello", EDITOR=editor(tmp_path, "s/hello/hi/"), stdin=f"y\n{answer}\n")
+    assert hello.ok("job", "list", "-o", "name").split() == names

@@ -122,15 +122,23 @@ def test_every_table_is_either_restored_or_kept() -> None:
         *("deleted_jobs", "live_attempts", "unplaced", "keys", "key_count"),
         *("leases", "client_leases", "slices", "slices_through", "listening"),
         *("queues", "items", "item_count", "item_bytes", "last_place", "deliveries"),
-        *("payloads", "payload_uploads", "payload_weight"),
-        *("call_results", "call_results_weight", "schedulers", "application_jobs", "deleted_application_jobs"),
+        *("payloads", "payload_uploads", "payload_weight", "revisions", "revisions_weight"),
+        *(
+            "call_results",
+            "call_results_weight",
+            "revisions",
+            "revisions_weight",
+            "schedulers",
+            "application_jobs",
+            "deleted_application_jobs",
+        ),
         *("application_changes", "application_changes_floor", "claimed_runs"),
         *("done_keys", "followers", "joins", "pools", "pool_lines", "paused", "paused_through_ms", "calendars"),
         *("flows", "flow_steps", "live_flows", "ended_flows", "problems", "channels", "notices", "cluster_alerts"),
         *("silences", "pings", "start_pings", "failure_pings", "streaks", "nights", "upstream_ends", "pause_end_ms"),
         *TABLES_OF_OLD_MEMBERS,
         *("locks", "lock_grants", "lock_waiters", "lock_requests", "lock_owners", "lock_waiting"),
-        *("payloads", "payload_uploads", "payload_weight"),
+        *("payloads", "payload_uploads", "payload_weight", "revisions", "revisions_weight"),
     }
 
 

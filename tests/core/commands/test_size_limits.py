@@ -73,9 +73,9 @@ SAMPLES: tuple[Any, ...] = (
 ELSEWHERE = {
     "AdoptJobs", "ApplyJobs", "Backfill", "CancelFlow", "CancelRun", "DeleteCalendar", "DeleteChannel",
     "DeleteJob", "DeleteKey", "DeletePool",
-    "DeclareJob",
+    "DeclareJob", "MoveJob",
     "DeleteQueue", "FailBack", "ForsakeLock", "PurgeQueue", "PutJob", "ReleaseLock", "ReplayItems",
-    "ResumeJob", "RetryFlow", "RevokeToken", "StageJobs", "Uninvite",
+    "ResumeJob", "RetryFlow", "RevokeToken", "RollBackJob", "StageJobs", "Uninvite",
 }  # fmt: skip
 #: Commands whose texts need no limit. A node creates these texts or copies them from the state. If they come from an
 #: HTTP request, the route shortens them.

@@ -31,6 +31,7 @@ from peercron.core.limits import (
 )
 from peercron.core.model.alerts import OUTCOMES_LEVEL, Channel
 from peercron.core.names import is_valid_name
+from peercron.core.preconditions import refusal_of_existence
 from peercron.core.reasons import coded, free_text
 from peercron.core.schedule.quiet_hours import minute_of_day, quiet_minutes
 from peercron.core.validation.references import flaw_of_reference
@@ -42,6 +43,9 @@ def set_channel(state: ClusterState, command: SetChannel) -> Verdict:
     name = command.name
     if not is_valid_name(name):
         return refuse(state.index, Refusal.INVALID, "invalid_resource_name", name)
+    exists = name in state.channels
+    if refused := refusal_of_existence(state, "channel", name, if_exists=command.if_exists, exists=exists):
+        return refused
     if not (command.target or command.file):
         return refuse(state.index, Refusal.INVALID, "channel_without_target")
     if max(len(command.target), len(command.file)) > CHANNEL_TARGET_LENGTH_MAX:

@@ -147,6 +147,7 @@ def _start(state: ClusterState, job: Job, run_id: str, command: ClaimRun) -> Non
     run = state.runs[run_id] = Run(
         *(run_id, job.uid, job.key, command.slot_ms, False, RunState.RUNNING, now_ms, (attempt,)),
         definition=job.definition,
+        revision_number=job.revision_number,
         flow=begin_flow(state, job, run_id, command.slot_ms, ()),
     )
     add_run(state, run)

@@ -1,0 +1,133 @@
+"""peercron job revisions, rollback and move: the changes of a job, the way back, and another name."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from peercron.cli.completion import named
+from peercron.cli.options import Options, common, confirm, options_of, yes_option
+from peercron.cli.output import (
+    Column,
+    local_time,
+    print_message,
+    print_record,
+    print_result,
+    print_rows,
+    short_name,
+    uses_colors,
+)
+from peercron.cli.route_paths import job_parameters, job_path
+from peercron.text.control_characters import printable
+
+if TYPE_CHECKING:
+    from peercron.api.revisions import Comparison, RevisionList, RevisionView, RevisionWithDefinition, RolledBack
+
+_COLORS: Final = {"-": "red", "+": "green"}
+
+
+@click.command()
+@named("name")
+@click.argument("numbers", nargs=-1, type=click.IntRange(1), metavar="[REVISION [REVISION]]")
+@common()
+def revisions(name: str, numbers: tuple[int, ...]) -> None:
+    """Show who changed a job, what and when.
+
+    With one REVISION, show its changes as a diff. With two, show the changes from the first to the second.
+    """
+    options = options_of()
+    match numbers:
+        case ():
+            _print_list(options, options.get(job_path(name, "/revisions")))
+        case (number,):
+            _print_revision(options, options.get(job_path(name, f"/revisions/{number}")))
+        case (first, second):
+            compared: Comparison = options.get(job_path(name, "/diff"), **{"from": first, "to": second})
+            print_result(options, compared, f"revision {first} to {second}: {compared['summary']}", name="job")
+            _print_diff(options, compared["diff"])
+        case _:
+            raise click.UsageError("give at most two revisions")
+
+
+def _print_list(options: Options, answer: RevisionList) -> None:
+    columns: tuple[Column[RevisionView], ...] = (
+        Column("REV", lambda row: str(row["number"])),
+        Column("TIME (UTC)", lambda row: row["at"][:16].replace("T", " ") if row["at"] else "–"),
+        Column("AUTHOR", lambda row: row["author"] or "–"),
+        Column("SOURCE", lambda row: row["source"] or "–", wide=True),
+        Column("RUNS", lambda row: str(row.get("runs", "–"))),
+        Column("FAILED", lambda row: str(row.get("failed", "–"))),
+        Column("CHANGE", lambda row: row["summary"]),
+    )
+    print_rows(options, answer["revisions"], columns, name="number")
+
+
+def _print_revision(options: Options, row: RevisionWithDefinition) -> None:
+    lines = [
+        ("revision", f"{row['number']}{' (current)' * row['current']}"),
+        ("time", local_time(row["at"], "UTC") if row["at"] else ""),
+        ("author", row["author"]),
+        ("source", row["source"]),
+        ("runs", f"{row['runs']}, {row['failed']} failed" if "runs" in row else ""),
+        ("change", row["summary"]),
+    ]
+    print_record(options, row, lines, name="number")
+    _print_diff(options, row["diff"] or [f"  {line}" for line in row["toml"].splitlines()])
+
+
+def _print_diff(options: Options, lines: Iterable[str]) -> None:
+    if not options.for_people:
+        return
+    for line in map(printable, lines):
+        click.secho(line, fg=_COLORS.get(line[:1]), color=uses_colors(options))
+
+
+@click.command()
+@named("name")
+@click.argument("number", required=False, type=click.IntRange(1), metavar="[REVISION]")
+@click.option("--dry-run", is_flag=True, help="Only show what would change.")
+@yes_option
+@common()
+def rollback(name: str, number: int | None, dry_run: bool, yes: bool) -> None:
+    """Restore an earlier revision of a job.
+
+    Without REVISION, restore the one before the current one. The job gets a new revision, and keeps its name, its owner
+    and its pause. If somebody changes the job while you read the diff, nothing is restored.
+    """
+    from peercron.api import revisions as api
+    from peercron.client.request_encoding import revision_header
+
+    options, path = options_of(), job_parameters(name)
+    row: RolledBack = options.call(api.ROLL_BACK, api.RollbackBody(number, dry_run=True), path)
+    _print_diff(options, row["diff"])
+    for note in row["notes"]:
+        print_message(options, f"note: {note}")
+    restored = f"revision {row['restored']}"
+    if not row["changed"]:
+        print_result(options, row, f'job "{name}" has the definition of {restored} already', name="job")
+    elif dry_run:
+        print_result(options, row, f"would restore {restored} as revision {row['revision_number']}", name="job")
+    else:
+        confirm(f"restore {restored} of {name}?", yes=yes)
+        row = options.call(
+            api.ROLL_BACK, api.RollbackBody(row["restored"]), path, headers=revision_header(row["revision"])
+        )
+        print_result(options, row, f"restored {restored} as revision {row['revision_number']}", name="job")
+
+
+@click.command()
+@named("name")
+@click.argument("new_name")
+@common()
+def move(name: str, new_name: str) -> None:
+    """Give a job another name or namespace.
+
+    The job keeps its runs and its revisions, and no slot is lost or run twice. If a file has the job, change the name
+    there too.
+    """
+    options = options_of()
+    namespace, _, last = new_name.rpartition("/")
+    row = options.post(job_path(name, ":move"), {"namespace": namespace or "default", "name": last})
+    print_result(options, row, f'job "{name}" is now "{short_name(row["key"])}"', name="key")

@@ -1,0 +1,51 @@
+"""Two definitions are compared in words and as lines of TOML."""
+
+from __future__ import annotations
+
+import pytest
+
+from peercron.jobspec.differences import difference
+from peercron.jobspec.parse import read_job
+
+BASE = {"name": "a", "schedule": "0 2 * * *", "shell": "true"}
+
+
+def compared(before, after):
+    return difference(read_job(BASE | before).definition, read_job(BASE | after).definition)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "summary"),
+    [
+        ({"timeout": "10m"}, {"timeout": "90m"}, "Timeout 10 min → 1 h 30 min"),
+        ({}, {"lock": "cards"}, "Lock added"),
+        ({"tags": ["x"]}, {}, "Tags removed"),
+        ({}, {"schedule": "0 3 * * *"}, "Schedule changed"),
+        ({"env": {"KEY": "one"}}, {"env": {"KEY": "two"}}, "Variable KEY changed"),
+        ({}, {"shell": "false", "timezone": "Asia/Tokyo"}, "Time zone and command changed"),
+        (
+            {},
+            {"description": "d", "tags": ["x"], "lock": "l", "user": "u"},
+            "Description, tags and 2 more keys changed",
+        ),
+    ],
+)
+def test_the_summary_names_the_change(before, after, summary) -> None:
+    assert compared(before, after).summary == summary
+
+
+def test_a_long_table_is_compared_key_by_key_under_its_header() -> None:
+    env = dict.fromkeys("ABCDEFGH", "some value")
+    assert compared({"env": env}, {"env": env | {"H": "new"}, "schedule": "0 3 * * *"}).lines == [
+        '  name = "a"',
+        '- schedule = "0 2 * * *"',
+        '+ schedule = "0 3 * * *"',
+        '  shell = "true"',
+        "  [jobs.env]",
+        "…",
+        "  [jobs.env]",
+        '  F = "some value"',
+        '  G = "some value"',
+        '- H = "some value"',
+        '+ H = "new"',
+    ]
