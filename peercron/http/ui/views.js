@@ -13,6 +13,8 @@ export const VIEWS = {
   // Lists of runs
   // One run
   // Cluster
+  cluster: { place: "cluster", load: async () => (await import("./cluster/view.js")).clusterView },
+  events: { place: "cluster", load: async () => (await import("./cluster/view.js")).eventsView },
   // Shared data
   // Settings
 };

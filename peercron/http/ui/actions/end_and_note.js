@@ -20,7 +20,7 @@ const ENDS = [
 ];
 
 /** @param {string} [endless] the label of the choice without an end, which is then the default */
-export function endAndNoteFields(endless) {
+export function endAndNoteFields(endless, hasNote = true) {
   const chosenTime = field("Time", input({ name: "time", type: "datetime-local", value: fieldValue(now() + HOUR) }));
   chosenTime.hidden = true;
   const oninput = withValue((end) => {
@@ -31,7 +31,7 @@ export function endAndNoteFields(endless) {
     { class: "fields" },
     field("Ends", select(endless ? [["", endless], ...ENDS] : ENDS, { name: "end", oninput })),
     chosenTime,
-    field("Note", input({ name: "why", placeholder: "Tells others why" })),
+    hasNote && field("Note", input({ name: "why", placeholder: "Tells others why" })),
   );
 }
 

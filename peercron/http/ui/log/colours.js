@@ -87,7 +87,8 @@ export class Style {
     else if (code === 22) [this.#isBold, this.#isDim] = [false, false];
     else if (code === 38) this.#foreground = takeColour(following);
     else if (code === 48) this.#background = takeColour(following);
-    else if (code === 58) takeColour(following); // of underlines, which are not drawn
+    else if (code === 58)
+      takeColour(following); // of underlines, which are not drawn
     else if (code === 39) this.#foreground = null;
     else if (code === 49) this.#background = null;
     else if (code >= 30 && code <= 37) this.#foreground = code - 30;

@@ -1,0 +1,137 @@
+// What can be done to one member or worker. All of it needs the scope admin.
+
+import { part, write } from "../lib/api.js";
+import { counted, quoted } from "../lib/text.js";
+import { ask } from "../parts/dialog.js";
+import { act } from "../parts/toasts.js";
+import { transferLeadership } from "./cluster_actions.js";
+
+/**
+ * @typedef {"member" | "worker"} Kind
+ * @typedef {{name: string, id: string | null, drained?: boolean, running?: number, disconnected?: number}} Host
+ * @typedef {import("../parts/menu.js").Item} Item
+ */
+
+/** The id is safer than the name, which another host may have taken meanwhile. @param {Kind} kind @param {Host} host */
+const pathOf = (kind, { id, name }) => `/v1/${kind}s/${part(id ?? name)}`;
+
+/**
+ * Return an action that asks first.
+ * @param {string} label
+ * @param {import("../parts/dialog.js").Question} question
+ * @returns {import("../parts/buttons.js").Action & {danger?: boolean}}
+ */
+const asking = (label, question) => ({ label, scope: "admin", danger: question.danger, onclick: () => ask(question) });
+
+/** @param {Kind} kind @param {Host} host @returns {import("../parts/buttons.js").Action} */
+export function drainAction(kind, host) {
+  const { name, drained, running } = host;
+  const undrain = () => write(`${pathOf(kind, host)}:undrain`).then(() => `${name} gets runs again`);
+  if (drained) return { label: "Undrain", scope: "admin", onclick: () => act(undrain) };
+  return asking("Drain…", {
+    title: `Drain ${name}?`,
+    text: `It gets no new runs until you undrain it. ${running ? `${counted(running, "live run goes", "live runs go")} on.` : ""}`,
+    verb: "Drain",
+    command: `${kind} drain ${quoted(name)}`,
+    submit: () => write(`${pathOf(kind, host)}:drain`).then(() => `${name} is drained`),
+  });
+}
+
+/** @param {Kind} kind @param {Host} host @returns {Item} */
+function confirmDownAction(kind, host) {
+  const { name, disconnected } = host;
+  if (!disconnected) return null;
+  return asking("Confirm down…", {
+    title: `Is the host of ${name} really off?`,
+    text: `${counted(disconnected, "disconnected attempt")} would then move at once. If the host is only cut off, its runs will be alive twice, and their locks will have two holders.`,
+    verb: "Confirm down",
+    danger: true,
+    command: `${kind} confirm-down ${quoted(name)}`,
+    submit: () =>
+      write(`${pathOf(kind, host)}:confirm-down`).then(
+        ({ lost }) => `${name} is down: ${counted(lost, "attempt")} lost`,
+      ),
+  });
+}
+
+/** @param {Kind} kind @param {Host} host @param {string} text */
+function removeAction(kind, host, text) {
+  // A change of the members is no command of the log, so a repetition would not be recognized.
+  const options = { method: "DELETE", ...(kind === "member" && { tries: 1 }) };
+  return asking("Remove…", {
+    title: `Remove ${host.name}?`,
+    text,
+    typed: host.name,
+    verb: `Remove ${kind}`,
+    danger: true,
+    command: `${kind} remove ${quoted(host.name)}`,
+    submit: () => write(pathOf(kind, host), undefined, options).then(() => `${host.name} is removed`),
+  });
+}
+
+/** @param {Api.MemberView} member @returns {Item[]} */
+export function memberActions(member) {
+  const { state, role, name } = member;
+  if (state === "invited") return [withdrawAction(member)];
+  if (state === "removed") return [confirmDownAction("member", member)];
+  return [
+    drainAction("member", member),
+    role === "voter" &&
+      state === "follower" && { label: "Make leader…", scope: "admin", onclick: () => transferLeadership(name) },
+    confirmDownAction("member", member),
+    state !== "leader" &&
+      removeAction("member", member, "It leaves the cluster, and can only come back as a new member."),
+  ];
+}
+
+/** @param {Api.MemberView} member */
+const withdrawAction = ({ address }) =>
+  asking("Withdraw the invitation…", {
+    title: `Withdraw the invitation of ${address}?`,
+    text: "A node at this address can then no longer join.",
+    verb: "Withdraw",
+    command: `member remove ${quoted(address)}`,
+    submit: () =>
+      write(`/v1/members/${part(address)}`, undefined, { method: "DELETE" }).then(() => "The invitation is withdrawn"),
+  });
+
+/** @param {Api.WorkerView} worker @returns {Item[]} */
+export function workerActions(worker) {
+  const removal =
+    "Its key becomes invalid, and its live runs end with its lease. It can join again with a valid token and an empty data directory.";
+  const isKept = worker.state !== "removed";
+  return [
+    isKept && drainAction("worker", worker),
+    confirmDownAction("worker", worker),
+    isKept && removeAction("worker", worker, removal),
+    worker.token ? revokeAction(worker) : null,
+  ];
+}
+
+/** @param {Api.WorkerView} worker */
+const revokeAction = ({ token, group }) =>
+  asking("Revoke its token…", {
+    title: `Revoke the token ${token}?`,
+    text: `No further worker can join the group ${group} with it. Those that have joined stay, but ephemeral ones need a token at each start.`,
+    typed: token,
+    verb: "Revoke token",
+    danger: true,
+    command: `token revoke ${quoted(token)}`,
+    submit: () => write(`/v1/tokens/${part(token)}`, undefined, { method: "DELETE" }).then(() => `${token} is revoked`),
+  });
+
+/** @param {Api.WorkerGroup} group */
+export function removeOfflineAction({ name, total, online }) {
+  return asking("Remove offline…", {
+    title: `Remove ${counted(total - online, "offline worker")} of ${name}?`,
+    text: "This removes all workers of the group that are stopped or lost. They cannot return with their data directories.",
+    typed: name,
+    verb: "Remove workers",
+    danger: true,
+    command: `worker remove --offline --group ${quoted(name)}`,
+    submit: () =>
+      write("/v1/workers:remove-offline", { group: name }).then(
+        ({ removed }) => `${counted(removed, "worker")} removed`,
+      ),
+  });
+}

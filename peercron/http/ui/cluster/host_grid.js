@@ -1,0 +1,93 @@
+// Draws a mark for each host of a group, and the legend.
+
+import { h, memo, svg } from "../lib/dom.js";
+import { counted, numberText } from "../lib/text.js";
+import { chart, mark, measured, textWidth } from "../parts/charts.js";
+
+/** @typedef {import("./host_marks.js").HostMark} HostMark */
+
+const SIZE = 13;
+const ROW_HEIGHT = 17;
+const [PITCH_MIN, PITCH_MAX] = [15, 20];
+const LABEL_GAP = 8;
+/** A row has a multiple of one of these numbers of hosts, so that its label is a round number. */
+const ROUND_COUNTS = [10, 5, 1];
+/** Longer names get no label beside their row. The tooltips have them. */
+const LABEL_SHARE_MAX = 0.35;
+
+/** @param {string} look @param {number} size @param {number} rx */
+const square = (look, size, rx) => {
+  const inset = (SIZE - size) / 2;
+  return svg("rect", { class: look, x: inset, y: inset, width: size, height: size, rx });
+};
+/** @param {string} name @param {string} tone */
+const symbol = (name, tone) => svg("use", { href: `#i-${name}`, class: tone, width: SIZE, height: SIZE });
+/** Lets the pointer hit a small shape anywhere in its cell. */
+const cell = () => svg("rect", { class: "cell", width: SIZE, height: SIZE });
+
+/** In the order of the legend. @type {Record<HostMark["shape"], () => import("../lib/dom.js").Child>} */
+const SHAPES = {
+  done: () => square("ok pale", SIZE, 3),
+  running: () => [square("live soft", SIZE + 1, SIZE), square("live", 8, 4)],
+  full: () => square("live", SIZE, 3),
+  failed: () => [square("bad", SIZE, 3.5), svg("path", { class: "glyph", d: "M4 4l5 5m0-5l-5 5" })],
+  offline: () => [cell(), symbol("warn", "warn")],
+  waiting: () => [cell(), square("idle", 4, 2)],
+  paused: () => [cell(), symbol("pause", "idle")],
+  skipped: () => [cell(), symbol("skip", "idle")],
+};
+
+/** @param {string} group @param {HostMark[]} marks */
+export function hostGrid(group, marks) {
+  // The page is drawn with each status, and thousands of marks should only be made when they have changed.
+  const content = JSON.stringify(marks);
+  const drawAt = (/** @type {number} */ width) => memo("grid", `${width} ${content}`, () => grid(group, marks, width));
+  return h("div", { class: "body stack" }, measured("grid", drawAt), legend(marks));
+}
+
+/** @param {string} group @param {HostMark[]} marks @param {number} width */
+function grid(group, marks, width) {
+  const longest = marks.reduce((found, { name }) => (name.length > found.length ? name : found), "");
+  const widest = textWidth(longest.replaceAll(/\d/g, "0"), "560 11px") + LABEL_GAP;
+  const labelWidth = widest > width * LABEL_SHARE_MAX ? 0 : widest;
+  const room = width - labelWidth - SIZE;
+  const fitting = Math.max(1, Math.floor(room / PITCH_MIN) + 1);
+  const step = ROUND_COUNTS.find((count) => fitting >= 2 * count) ?? 1;
+  const columns = fitting - (fitting % step);
+  const pitch = Math.min(PITCH_MAX, room / Math.max(1, columns - 1));
+  const rows = Array.from({ length: Math.ceil(marks.length / columns) }, (_, index) => {
+    const hosts = marks.slice(index * columns, (index + 1) * columns);
+    const y = 2 + index * ROW_HEIGHT;
+    const isBusy = hosts.some(({ label }) => label === "running");
+    return [
+      labelWidth > 0 && svg("text", { y: y + 10.5, class: isBusy ? "live tone" : null }, hosts[0].name),
+      hosts.map((host, column) => hostMark(host, labelWidth + column * pitch, y)),
+    ];
+  });
+  const label = `${counted(marks.length, "host")} of group ${group}`;
+  return chart({ width, height: rows.length * ROW_HEIGHT, label }, rows);
+}
+
+/** @param {HostMark} host @param {number} x @param {number} y */
+function hostMark({ name, shape, label, target, detail }, x, y) {
+  const drawn = mark([`${name}: ${label}`, detail].filter(Boolean).join(" · "), target, SHAPES[shape]());
+  drawn.setAttribute("transform", `translate(${x.toFixed(1)} ${y})`);
+  return drawn;
+}
+
+/** @param {HostMark[]} marks */
+function legend(marks) {
+  const order = Object.keys(SHAPES);
+  const kinds = [...Map.groupBy(marks, ({ label }) => label).values()];
+  kinds.sort(([one], [other]) => order.indexOf(one.shape) - order.indexOf(other.shape));
+  const entries = kinds.map(({ 0: { shape, label }, length }) =>
+    h(
+      "span",
+      {},
+      svg("svg", { class: "chart", viewBox: `0 0 ${SIZE} ${SIZE}`, "aria-hidden": true }, SHAPES[shape]()),
+      h("b", {}, numberText(length)),
+      ` ${label}`,
+    ),
+  );
+  return h("div", { class: "legend" }, entries);
+}
