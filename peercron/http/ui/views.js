@@ -9,6 +9,9 @@ export const VIEWS = {
   // Jobs
   // One job
   // The editor
+  new: { place: "jobs", load: async () => (await import("./editor/view.js")).newView },
+  edit: { place: "jobs", load: async () => (await import("./editor/view.js")).editView },
+  clone: { place: "jobs", load: async () => (await import("./editor/view.js")).cloneView },
   // Flows
   // Lists of runs
   // One run
@@ -16,5 +19,14 @@ export const VIEWS = {
   cluster: { place: "cluster", load: async () => (await import("./cluster/view.js")).clusterView },
   events: { place: "cluster", load: async () => (await import("./cluster/view.js")).eventsView },
   // Shared data
+  locks: { place: "locks", load: async () => (await import("./data/locks.js")).locksView },
+  queues: { place: "locks", load: async () => (await import("./data/queues.js")).queuesView },
+  queue: { place: "locks", load: async () => (await import("./data/queues.js")).queueView },
+  state: { place: "locks", load: async () => (await import("./data/state.js")).stateView },
   // Settings
+  settings: { place: "settings", load: async () => (await import("./settings/channels.js")).channelsView },
+  access: { place: "settings", load: async () => (await import("./settings/tokens.js")).tokensView },
+  calendars: { place: "settings", load: async () => (await import("./settings/calendars_and_pools.js")).calendarsView },
+  pools: { place: "settings", load: async () => (await import("./settings/calendars_and_pools.js")).poolsView },
+  theme: { place: "settings", load: async () => (await import("./settings/frame.js")).themeView },
 };

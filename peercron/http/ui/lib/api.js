@@ -164,3 +164,12 @@ export const ifMatch = (revision) => ({ "If-Match": `"${revision}"` });
 function newKey() {
   return Array.from(crypto.getRandomValues(new Uint8Array(12)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
+
+/** Parse JSON, and keep numbers that the browser would round, for `JSON.stringify`. @param {string} text */
+export function exactJson(text) {
+  const { rawJSON } = /** @type {{rawJSON?: (source: string) => unknown}} */ (JSON);
+  /** @type {(key: string, value: unknown, context?: {source: string}) => unknown} */
+  const keep = (_, value, context) =>
+    rawJSON && context && typeof value === "number" && `${value}` !== context.source ? rawJSON(context.source) : value;
+  return JSON.parse(text, keep);
+}
