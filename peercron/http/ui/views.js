@@ -15,6 +15,7 @@ export const VIEWS = {
   // Flows
   // Lists of runs
   // One run
+  run: { place: "runs", load: async () => (await import("./run/view.js")).runView },
   // Cluster
   cluster: { place: "cluster", load: async () => (await import("./cluster/view.js")).clusterView },
   events: { place: "cluster", load: async () => (await import("./cluster/view.js")).eventsView },

@@ -1,0 +1,73 @@
+// A run that several nodes share: its failures by error line, and each shard with a link to its log.
+
+import { href, param } from "../lib/address.js";
+import { h } from "../lib/dom.js";
+import { live } from "../lib/live.js";
+import { counted, numberText } from "../lib/text.js";
+import { segments } from "../parts/buttons.js";
+import { empty, loaded } from "../parts/states.js";
+import { badge, dotted, lookOf, muted, stateIcon, time } from "../parts/status.js";
+import { pager, table } from "../parts/table.js";
+import { section, took } from "./details.js";
+
+/** Return some names, and the number of the others. @param {string[]} nodes @param {number} count */
+const named = (nodes, count) =>
+  nodes.join(", ") + (count > nodes.length ? ` and ${numberText(count - nodes.length)} more` : "");
+
+/** @param {import("./data.js").RunData} data @param {Api.ShardSummary} summary */
+export function shardsPane({ run, shards }, summary) {
+  const failures = summary.failures.map(({ state, reason, error, nodes, node_count, example }) =>
+    h(
+      "li",
+      {},
+      stateIcon(state),
+      h("span", {}, dotted(h("b", {}, named(nodes, node_count)), muted(reason))),
+      h("a", { class: "link", href: href("run", example) }, "Log"),
+      error && h("code", { class: "below error-line" }, error),
+    ),
+  );
+  const leftOut = summary.left_out_reasons.map(({ nodes, count, reason }) =>
+    h("p", {}, dotted(named(nodes, count), muted(reason))),
+  );
+  /** @type {[string, string][]} */
+  const states = Object.entries(summary.states).map(([state, count]) => [
+    state,
+    `${lookOf(state).word} ${numberText(count)}`,
+  ]);
+  const choose = (/** @type {string} */ state) => live.setParams({ state, after: null });
+  const remarks = dotted(
+    summary.failures_allowed !== null && `${counted(summary.failures_allowed, "shard")} may fail`,
+    run.barrier_opened_at === null && !run.finished_at && "The shards wait for each other",
+    Boolean(run.asked?.length) && `Waiting for the answer of ${run.asked?.join(", ")}`,
+  );
+  const filter = segments("State", [["", `All ${numberText(summary.total)}`], ...states], param("state"), choose);
+  return [
+    failures.length > 0 && section("Failures", h("ul", { class: "items boxed" }, failures)),
+    leftOut.length > 0 && section(`${counted(summary.left_out, "node")} left out`, leftOut),
+    section("Shards", h("div", { class: "row wrap" }, filter, muted(remarks))),
+    shards && loaded(shards, (page) => [shardsTable(page.shards), pager(page.next)]),
+  ];
+}
+
+/** @param {Api.ShardView[]} rows */
+function shardsTable(rows) {
+  if (!rows.length)
+    return empty({ icon: "wait", title: param("state") ? "No shard is in this state" : "No shards yet" });
+  /** @param {Api.ShardView} shard */
+  const outcome = ({ reason, error, attempt }) => [
+    attempt?.disconnected ? ["Disconnected, moves at ", time(attempt.moves_at), " at the earliest"] : reason,
+    error && h("code", { class: "bad tone" }, error),
+  ];
+  return table({
+    label: "Shards",
+    class: "flush",
+    rows,
+    key: ({ id }) => id,
+    columns: [
+      ["Log", ({ id, n, node }) => h("a", { class: "name", href: href("run", id) }, h("span", {}, `#${n} `), node)],
+      ["State", ({ state }) => badge(state)],
+      ["Outcome", (shard) => h("div", {}, outcome(shard))],
+      ["Took", ({ attempt }) => took(attempt?.started_at, attempt?.finished_at), "num"],
+    ],
+  });
+}
