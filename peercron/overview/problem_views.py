@@ -14,6 +14,7 @@ from peercron.core.model.runs import RunState
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.queries.history_rows import named_nodes, row_of_run
 from peercron.core.queries.packed_flows import find_flow
+from peercron.core.queries.revisions import last_change
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.streaks import last_success_ms, problem_of
 from peercron.core.views.activity_report import command_of_problem
@@ -50,6 +51,8 @@ async def group_view(
     if cause.flow_id and (known := find_flow(state, cause.flow_id)) is not None:
         skipped = sum(step.state is RunState.SKIPPED and step.failed for step in known.steps.values())
         view["flow"] = {"id": cause.flow_id, "job": known.flow.job_key, "skipped": skipped}
+    if cause.kind in (ProblemKind.FAILED, ProblemKind.FLOW) and (change := _preceding_change(state, named)):
+        view["change"] = change
     return view
 
 
@@ -82,3 +85,12 @@ def _job_view(state: ClusterState, cause: Cause, job: Job, case: Case, usual: Ma
     if job.key in usual:
         view["usual_ms"] = usual[job.key].median_ms
     return view
+
+
+def _preceding_change(state: ClusterState, cases: Iterable[Case]) -> api.PrecedingChange | None:
+    """Return the first edit among these jobs that came after the job's last success, and before its first failure."""
+    for job, case in _with_jobs(state, cases):
+        change = last_change(job)
+        if change.number > 1 and change.at_ms and last_success_ms(state, job) <= change.at_ms <= case.since_ms:
+            return {"job": job.key, "at": instant(change.at_ms), "by": change.author, "revision_number": change.number}
+    return None

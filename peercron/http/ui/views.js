@@ -6,7 +6,10 @@
  */
 export const VIEWS = {
   // Home
+  "": { place: "", load: async () => (await import("./home/view.js")).homeView },
+  alerts: { place: "", load: async () => (await import("./home/alerts.js")).alertsView },
   // Jobs
+  jobs: { place: "jobs", load: async () => (await import("./jobs/view.js")).jobsView },
   // One job
   // The editor
   new: { place: "jobs", load: async () => (await import("./editor/view.js")).newView },

@@ -1,0 +1,174 @@
+// One problem: its cause, its error line, the jobs that have it, and the repair.
+
+import { retryFlow } from "../actions/flows.js";
+import { cancelRun, runAgain, runAllAgain } from "../actions/runs.js";
+import { silence } from "../actions/silence.js";
+import { href, hrefWith, param } from "../lib/address.js";
+import { now } from "../lib/clock.js";
+import { h } from "../lib/dom.js";
+import { capitalized, counted, numberText, short, splitKey } from "../lib/text.js";
+import { roughDuration, toMs } from "../lib/time.js";
+import { button, linkButton } from "../parts/buttons.js";
+import { spark } from "../parts/charts.js";
+import { dotted, nameLink, stateIcon, time } from "../parts/status.js";
+import { pageOf, sentence, stateOf } from "./kinds.js";
+
+/**
+ * @typedef {Api.ProblemGroup} Group
+ * @typedef {(problem: Group) => Promise<Api.AffectedJob[] | undefined>} AllJobs reads the jobs that a problem leaves out
+ */
+
+/** Problems that a retry of their run repairs. The run of another problem may be live, or lack an earlier step. */
+const RETRIED = ["failed", "missed"];
+/** @type {Record<string, string>} */
+const ENDINGS = { timed_out: "timed out", lost: "was lost" };
+
+/** @param {Group} problem @param {AllJobs} allJobs */
+export function problemBlock(problem, allJobs) {
+  const { id, kind, last_line, job_count, silenced_until } = problem;
+  const silenced = silenced_until && ["silenced until ", time(silenced_until)];
+  return h(
+    "article",
+    { class: "problem", key: id, "data-row": true },
+    stateIcon(stateOf(kind)),
+    h("div", {}, h("h3", {}, title(problem)), h("p", { class: "small muted" }, dotted(...details(problem), silenced))),
+    h("div", { class: "actions" }, job_count > 1 ? groupActions(problem, allJobs) : singleActions(problem)),
+    last_line && h("code", { class: "error-line" }, last_line),
+    job_count > 1 && affectedJobs(problem),
+  );
+}
+
+/** @param {Group} problem */
+function title({ kind, subject, flow, jobs, job_count }) {
+  if (flow) {
+    const { namespace, name } = splitKey(subject);
+    const step = namespace === splitKey(flow.job).namespace ? name : subject;
+    const place = h("b", {}, job_count > 1 ? counted(job_count, "step") : step);
+    return [h("b", {}, "Flow"), " ", nameLink(flow.job, href("flow", flow.id)), " stopped at ", place];
+  }
+  if (job_count <= 1) return sentence(kind, subject, kind === "failed" ? ENDINGS[jobs[0]?.outcome] : undefined);
+  return [h("b", {}, counted(job_count, "job")), kind === "missed" ? " missed slots" : " fail with the same error"];
+}
+
+/** Return the parts of the line below the title. @param {Group} problem */
+function details({ kind, since, last, reason, last_line, flow, change, jobs: [job], job_count }) {
+  const start = ["Since ", time(since, { day: toMs(since) < new Date(now()).setHours(0, 0, 0, 0) })];
+  const changed = change && ["changed ", change.by && ["by ", h("b", {}, change.by), " "], "at ", time(change.at)];
+  const why = (!last_line || job?.outcome !== "failed") && reason;
+  if (kind === "long" && job?.outcome === "running" && job.started_at) {
+    const usual = job.usual_ms !== undefined && `usually ${roughDuration(job.usual_ms)}`;
+    return [`Running for ${roughDuration(now() - toMs(job.started_at))}`, usual];
+  }
+  if (!job || job_count > 1 || !(flow || kind === "failed")) return [start, why, changed];
+  const also = job.also.map((each) => `also ${each.replaceAll("_", " ")}`);
+  const facts = flow
+    ? [
+        job.attempts > 1 && `${job.attempts} attempts failed`,
+        flow.skipped > 0 && `${counted(flow.skipped, "later step")} skipped`,
+      ]
+    : [
+        job.count > 1 && counted(job.count, "time"),
+        job.last_success && ["last success ", time(job.last_success, { day: true })],
+      ];
+  const place = !flow && job.nodes.length > 0 && ` on ${job.nodes.join(", ")}`;
+  return [[time(last), place], why, ...facts, changed, ...also, job.live && "runs again now"];
+}
+
+/** Return a job's run as the dialogs take it. @param {Api.AffectedJob} job */
+function runOf({ key, run, outcome, slots }) {
+  return { id: run, job: key, state: outcome || undefined, scheduled_for: slots.find((slot) => slot.run === run)?.at };
+}
+
+/** @param {Group} problem @param {Api.AffectedJob} job */
+const canRunAgain = ({ kind }, job) => RETRIED.includes(kind) && Boolean(job.run) && !job.application;
+
+/** @param {Api.AffectedJob} job @param {string} [look] */
+function logLink({ key, run, attempts, outcome }, look) {
+  const label = attempts || !outcome ? "Log" : "Run";
+  const props = { "aria-label": `${label} of ${short(key)}`, "data-open": true };
+  return run && linkButton(label, href("run", run), { class: look, props });
+}
+
+/** @param {Group} problem */
+const changeLink = ({ change }) => change && linkButton("See change", href("job", change.job, { tab: "revisions" }));
+
+/** @param {Api.StoppedFlow} flow */
+const retryButton = ({ id }) =>
+  button({ label: "Retry from step…", scope: "run", icon: "retry", onclick: () => retryFlow(id) });
+
+/** @param {Group} problem @param {() => Promise<string[] | undefined>} subjects */
+function silenceButton({ kind, flow, silenced_until }, subjects) {
+  async function onclick() {
+    const keys = await subjects();
+    // The job that begins a flow has an alert of its own.
+    if (keys) await silence([...new Set([...keys, ...(flow ? [flow.job] : [])])]);
+  }
+  if (silenced_until || kind === "history") return null;
+  return button({ label: "Silence…", scope: "jobs", icon: "mute", class: "square", onclick });
+}
+
+/** @param {Group} problem */
+function singleActions(problem) {
+  const { kind, subject, flow, jobs } = problem;
+  const job = jobs.at(0);
+  const mute = silenceButton(problem, async () => [subject]);
+  if (!job?.run || ["flow_late", "no_success", "stalled"].includes(kind)) {
+    const target = kind === "flow_late" && job?.run ? href("flow", job.run) : pageOf(kind, subject);
+    return [linkButton("Open", target, { props: { "aria-label": `Open ${short(subject)}` } }), mute];
+  }
+  const isLive = ["running", "queued"].includes(job.outcome) && !job.application;
+  return [
+    changeLink(problem),
+    logLink(job),
+    flow && retryButton(flow),
+    canRunAgain(problem, job) &&
+      button({ label: "Run again…", scope: "run", icon: "retry", onclick: () => runAgain(runOf(job)) }),
+    isLive && button({ label: "Cancel…", scope: "run", onclick: () => cancelRun(runOf(job)) }),
+    mute,
+  ];
+}
+
+/** @param {Group} problem @param {AllJobs} allJobs */
+function groupActions(problem, allJobs) {
+  const { flow, jobs, job_count } = problem;
+  const runnable = jobs.filter((job) => canRunAgain(problem, job));
+  async function onclick() {
+    const chosen = (await allJobs(problem))?.filter((job) => canRunAgain(problem, job));
+    if (chosen?.length) await runAllAgain(chosen.map(runOf));
+  }
+  const label = runnable.length === jobs.length ? `Run all ${numberText(job_count)}…` : "Run again…";
+  return [
+    changeLink(problem),
+    flow ? retryButton(flow) : runnable.length > 0 && button({ label, scope: "run", icon: "retry", onclick }),
+    silenceButton(problem, async () => (await allJobs(problem))?.map(({ key }) => key)),
+  ];
+}
+
+/** @param {Group} problem */
+function affectedJobs(problem) {
+  const rows = problem.jobs.map((job) => {
+    const label = "Run again…";
+    const props = { "aria-label": `${label} ${short(job.key)}` };
+    const again = button({
+      label,
+      scope: "run",
+      class: "quiet small desk-only",
+      props,
+      onclick: () => runAgain(runOf(job)),
+    });
+    const times = job.count > 1 ? `${counted(job.count, "time")}, last ` : "once, at ";
+    return h(
+      "li",
+      { key: job.key, "data-row": true },
+      nameLink(job.key),
+      h("span", { class: "desk-only" }, spark(job.slots, 12)),
+      h("span", { class: "small muted num desk-only", title: capitalized(job.reason) }, times, time(job.last)),
+      logLink(job, "quiet small"),
+      canRunAgain(problem, job) && again,
+    );
+  });
+  const left = problem.job_count - rows.length;
+  const link = h("a", { class: "link", href: hrefWith({ open: problem.id }) }, "Show all");
+  const more = h("p", { class: "small muted" }, `and ${numberText(left)} more `, param("open") !== problem.id && link);
+  return [h("ul", { class: "affected" }, rows), left > 0 && more];
+}
