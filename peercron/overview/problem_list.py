@@ -25,7 +25,7 @@ JOBS_NAMED: Final = 10
 JOBS_OF_ONE_MAX: Final = 1_000
 ENDED_NAMED: Final = 20
 #: These kinds come first, in this order. All others follow.
-_URGENT: Final = ("node_lost", "lost", "no_spare", "flow", "failed", "missed", "unfinished")
+_URGENT: Final = ("node_lost", "lost", "no_spare", "flow", "failed", "missed", "unfinished", "long", "late", "waiting")
 #: Lines of the report that `open_groups` knows better: it is not limited to a period.
 _KNOWN: Final = frozenset({"waiting", "running"})
 

@@ -155,3 +155,19 @@ async def test_frequent_jobs_do_not_fill_the_next_slots(site: Site) -> None:
     found = (await site.get("/v1/overview/activity")).json
     assert [slot["job"] for slot in found["next"]] == [f"ops/job-{number}" for number in (0, *range(3, 12))]
     assert found["frequent"] == 2
+
+
+async def test_a_problem_names_an_edit_between_the_last_success_and_the_first_failure(site: Site) -> None:
+    state = site.node.state
+    for name, edited_before_success in (("a", False), ("b", True)):
+        await put(site, f"ops/{name}")
+        await put(site, f"ops/{name}", timeout="1m")
+        state.now_ms += MINUTE
+        await end_run(site, f"ops/{name}")
+        state.now_ms += MINUTE
+        if not edited_before_success:
+            await put(site, f"ops/{name}", timeout="2m")
+        await end_run(site, f"ops/{name}", name)
+    changes = {each["subject"]: each.get("change") for each in (await problems(site))["problems"]}
+    edit = {"job": "ops/a", "at": instant(NOW_MS + 2 * MINUTE), "by": "", "revision_number": 3}
+    assert changes == {"ops/a": edit, "ops/b": None}

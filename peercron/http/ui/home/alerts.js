@@ -44,9 +44,9 @@ function openAlerts(alerts) {
       key: ({ problem, subject }) => `${problem} ${subject}`,
       columns: [
         ["Problem", described],
+        ["Notified", notified],
         ["Since", ({ since }) => time(since), "num"],
         ["Times", ({ count }) => numberText(count), "num"],
-        ["Notified", notified],
         ["Actions", actions, "buttons"],
       ],
     }),

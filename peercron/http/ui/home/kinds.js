@@ -1,7 +1,6 @@
 // The kinds of problems: how bad each is, its words, and the page of its subject.
 
 import { href } from "../lib/address.js";
-import { h } from "../lib/dom.js";
 import { nameLink } from "../parts/status.js";
 
 /** Kind -> the words after the name of its job. @type {Record<string, string>} */
@@ -45,5 +44,5 @@ export function pageOf(kind, subject) {
 /** Draw a sentence such as "infra/backup failed". @param {string} kind @param {string} subject */
 export function sentence(kind, subject, words = OF_JOBS[kind]) {
   const [noun, rest] = OF_OTHERS[kind] ?? ["", words ?? `has a problem: ${kind.replaceAll("_", " ")}`];
-  return [noun && [h("b", {}, noun), " "], nameLink(subject, pageOf(kind, subject)), ` ${rest}`];
+  return [noun && `${noun} `, nameLink(subject, pageOf(kind, subject)), ` ${rest}`];
 }

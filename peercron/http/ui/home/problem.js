@@ -5,7 +5,8 @@ import { cancelRun, runAgain, runAllAgain } from "../actions/runs.js";
 import { silence } from "../actions/silence.js";
 import { href, hrefWith, param } from "../lib/address.js";
 import { now } from "../lib/clock.js";
-import { h } from "../lib/dom.js";
+import { h, memo } from "../lib/dom.js";
+import { live } from "../lib/live.js";
 import { capitalized, counted, numberText, short, splitKey } from "../lib/text.js";
 import { roughDuration, toMs } from "../lib/time.js";
 import { button, linkButton } from "../parts/buttons.js";
@@ -146,29 +147,26 @@ function groupActions(problem, allJobs) {
 
 /** @param {Group} problem */
 function affectedJobs(problem) {
-  const rows = problem.jobs.map((job) => {
-    const label = "Run again…";
-    const props = { "aria-label": `${label} ${short(job.key)}` };
-    const again = button({
-      label,
-      scope: "run",
-      class: "quiet small desk-only",
-      props,
-      onclick: () => runAgain(runOf(job)),
-    });
-    const times = job.count > 1 ? `${counted(job.count, "time")}, last ` : "once, at ";
-    return h(
-      "li",
-      { key: job.key, "data-row": true },
-      nameLink(job.key),
-      h("span", { class: "desk-only" }, spark(job.slots, 12)),
-      h("span", { class: "small muted num desk-only", title: capitalized(job.reason) }, times, time(job.last)),
-      logLink(job, "quiet small"),
-      canRunAgain(problem, job) && again,
-    );
-  });
+  const around = [live.canWrite, live.status?.scopes, new Date(now()).getDate()];
+  const rows = problem.jobs.map((job) => memo(job.key, JSON.stringify([job, around]), () => affectedJob(problem, job)));
   const left = problem.job_count - rows.length;
   const link = h("a", { class: "link", href: hrefWith({ open: problem.id }) }, "Show all");
   const more = h("p", { class: "small muted" }, `and ${numberText(left)} more `, param("open") !== problem.id && link);
   return [h("ul", { class: "affected" }, rows), left > 0 && more];
+}
+
+/** @param {Group} problem @param {Api.AffectedJob} job */
+function affectedJob(problem, job) {
+  const look = { class: "quiet small desk-only", props: { "aria-label": `Run again… ${short(job.key)}` } };
+  const times = job.count > 1 ? `${counted(job.count, "time")}, last ` : "once, at ";
+  return h(
+    "li",
+    { "data-row": true },
+    nameLink(job.key),
+    h("span", { class: "desk-only" }, spark(job.slots, 12)),
+    h("span", { class: "small muted num desk-only", title: capitalized(job.reason) }, times, time(job.last)),
+    logLink(job, "quiet small"),
+    canRunAgain(problem, job) &&
+      button({ label: "Run again…", scope: "run", onclick: () => runAgain(runOf(job)), ...look }),
+  );
 }

@@ -79,10 +79,10 @@ export function homeView() {
 function draw({ found, activity }) {
   const { name, from } = period();
   const { state, word, details } = health();
-  const since = ["Since ", time(from, { day: true })];
+  const since = () => ["Since ", time(from, { day: true })];
   const meta = [
-    h("span", { class: "desk-only" }, h("span", {}, dotted(since, countsText(found)))),
-    h("span", { class: "phone-only" }, h("span", {}, dotted(since, `cluster ${word}`))),
+    h("span", { class: "desk-only" }, h("span", {}, dotted(since(), countsText(found)))),
+    h("span", { class: "phone-only" }, h("span", {}, dotted(since(), `cluster ${word}`))),
   ];
   const periods = segments("Period", PERIODS, name, (period) => live.setParams({ period }), "desk-only");
   const chart = chartCard(activity, name === "7d" ? "Last 7 days" : "Last 24 hours", name ? undefined : from);

@@ -29,7 +29,9 @@ export function jobRow(job, selection, withNamespace) {
     const { key, condition, description, task } = job;
     const box = { type: "checkbox", "aria-label": `Select ${short(key)}`, checked: isSelected };
     const link = { class: "name", href: href("job", key), title: [description, task].filter(Boolean).join("\n") };
-    const error = condition === "failing" && (job.last_line || job.last?.reason);
+    const error =
+      condition === "failing" &&
+      (job.last_line || (lookOf(job.last?.outcome ?? "").tone === "bad" && job.last?.reason));
     return h(
       "tr",
       { "data-row": true, "aria-current": isSelected || null },
@@ -41,7 +43,11 @@ export function jobRow(job, selection, withNamespace) {
         h("a", link, withNamespace ? nameText(key) : splitKey(key).name),
         error && h("code", { class: "bad tone" }, error),
       ),
-      h("td", { title: job.pause_note ?? job.schedule }, job.paused ? pause(job) : schedule(job)),
+      h(
+        "td",
+        { title: job.pause_note ?? job.schedule ?? job.after?.join(", ") },
+        job.paused ? pause(job) : schedule(job),
+      ),
       h("td", {}, spark(job.slots ?? [])),
       h("td", { class: "num", "data-name": "Last" }, last(job)),
       h("td", { class: "num muted" }, took(job)),
@@ -65,9 +71,12 @@ function schedule(job) {
   const [words, zone] = [job.at ? `once, at ${moment(job.at)}` : in_words, ` (${timezone})`];
   if (words) {
     const isForeign = words.includes(zone) && timezone !== readersZone();
-    return [capitalized(words.replace(zone, "")), isForeign && [" ", muted(zoneName(timezone))]];
+    return [
+      capitalized(words.replace(zone, "").replace(/^at \d\d:\d\d$/, "daily $&")),
+      isForeign && [" ", muted(zoneName(timezone))],
+    ];
   }
-  if (after) return `After ${after.map(short).join(", ")}`;
+  if (after) return `After ${after.length > 1 ? `${after.length} jobs` : short(after[0])}`;
   if (job.on)
     return `On ${Object.entries(job.on)
       .flat()

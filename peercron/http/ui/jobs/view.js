@@ -41,6 +41,8 @@ const PAGE_ROWS = 100;
 const OPENED_MAX = 200;
 const NAMESPACES_MAX = 1000;
 const FILTER_LENGTH_MAX = 200;
+/** A narrower window has no room for the long hint in the filter. */
+const WIDE = 1200;
 
 /** Return the choices in the address. */
 function choices() {
@@ -126,7 +128,7 @@ function header({ total, matched }) {
     title: [namespace || "Jobs", " ", h("span", {}, count)],
     crumbs: namespace ? [["Jobs", href("jobs")], [namespace]] : undefined,
     actions: [
-      total > 0 && button({ label: "Export", scope: "read", icon: "save", class: "desk-only", onclick: save }),
+      total > 0 && button({ label: "Export", scope: "read", icon: "save", onclick: save }),
       linkButton("New job", href("new", "", { namespace }), { scope: "jobs", icon: "plus", class: "primary" }),
     ],
   });
@@ -141,7 +143,7 @@ function toolbar({ counts }) {
   );
   /** @type {import("../parts/menu.js").Item[]} */
   const orders = ORDERS.map(([sort, label]) => ({ label, scope: "read", onclick: () => choose({ sort }) }));
-  const placeholder = "Filter by name, description, tag: or owner:";
+  const placeholder = window.innerWidth < WIDE ? "Filter" : "Filter by name, description, tag: or owner:";
   return h(
     "div",
     { class: "toolbar job-filters", key: "toolbar" },
