@@ -53,6 +53,7 @@ function membersCard() {
     { title: "Members" },
     table({
       label: "Members in detail",
+class: "hosts",
       rows: members,
       key: memberKey,
       columns: [

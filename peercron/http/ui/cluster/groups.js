@@ -64,7 +64,7 @@ export function groupsCard(hosts, rolling, progress) {
     const workers = open.includes(group.name) && group.workers;
     const marks =
       workers && (run ? byOutcome(workers, run) : mode === "version" ? byVersion(workers) : byLoad(workers));
-    return h("div", { key: group.name }, groupRow(group, open), marks && hostGrid(group.name, marks));
+    return [groupRow(group, open), marks && hostGrid(group.name, marks)];
   });
   const unlisted = hosts.group_count - hosts.groups.length;
   return card(
@@ -86,7 +86,7 @@ function groupRow({ name, total, online, drained, last_run }, open) {
     "button",
     { class: "row", "aria-expanded": isOpen, onclick: () => live.setParams({ open: toggled.join(",") || NONE }) },
     icon(isOpen ? "down" : "right"),
-    h("span", {}, h("b", {}, name), " ", muted(counted(total, "host"))),
+    h("span", { class: "row wrap" }, h("b", {}, name), muted(counted(total, "host"))),
   );
   /** @param {number} count @param {string} state */
   const linkTo = (count, state) =>
@@ -102,7 +102,7 @@ function groupRow({ name, total, online, drained, last_run }, open) {
   ];
   return h(
     "table",
-    { class: "table groups", role: "presentation" },
+    { class: "table groups", role: "presentation", key: name },
     h("tbody", {}, h("tr", { "data-row": true }, cells)),
   );
 }

@@ -42,7 +42,7 @@ export function hostGrid(group, marks) {
   // The page is drawn with each status, and thousands of marks should only be made when they have changed.
   const content = JSON.stringify(marks);
   const drawAt = (/** @type {number} */ width) => memo("grid", `${width} ${content}`, () => grid(group, marks, width));
-  return h("div", { class: "body stack" }, measured("grid", drawAt), legend(marks));
+  return h("div", { class: "body stack", key: `hosts of ${group}` }, measured("grid", drawAt), legend(marks));
 }
 
 /** @param {string} group @param {HostMark[]} marks @param {number} width */

@@ -81,7 +81,7 @@ function choice(name, choices) {
 function workersTable({ workers }) {
   return table({
     label: "Workers",
-    class: "flush",
+    class: "flush hosts",
     rows: workers,
     key: ({ id }) => id,
     columns: [
