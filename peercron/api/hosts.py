@@ -95,7 +95,8 @@ class RunHosts(TypedDict):
     window: how many may run at a time; null: all, or the run has ended
     failures_allowed: how many may fail; null: the job has no `max_failures`, or the run has ended
     failures_counted: how many count as failed for `max_failures`; these include the offline and the cancelled ones
-    failures: the shards with the outcome `failed`, grouped by their error line; only the 10 largest groups
+    failures: the shards with the outcome `failed`, grouped by their error line, or without one by their reason; only
+        the 10 largest groups
     left_out: the hosts that got no shard, for example because they were drained
     """
 

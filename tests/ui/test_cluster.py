@@ -27,9 +27,11 @@ async def texts(page, selector):
     return await page.look(f"[...document.querySelectorAll({selector!r})].map((each) => each.textContent)")
 
 
-async def confirm(page, verb, typed=""):
+async def confirm(page, verb, typed="", choice=""):
     """Confirm the open dialog, and wait until its action has succeeded."""
     await page.wait("document.querySelector('dialog[open]') && document.activeElement.innerText === 'Cancel'")
+    if choice:
+        await page.choose("dialog select", choice)
     if typed:
         assert await page.look("document.querySelector('dialog .danger').disabled")
         await page.fill("dialog [name=typed]", typed)
@@ -113,8 +115,7 @@ async def drains_a_member_and_moves_the_leader(page, scene):
 
 async def pauses_all_schedules(page, scene):
     await choose_in_menu(page, "More", "Pause all")
-    await page.choose("dialog select", "In 4 hours")
-    await confirm(page, "Pause all")
+    await confirm(page, "Pause all", choice="In 4 hours")
     assert "paused_until" in scene.request("GET", "/v1/status")
     await page.says("#alarms", "All schedules are paused")
     await choose_in_menu(page, "More", "Resume all")

@@ -16,7 +16,14 @@ from peercron.core.queries.runs import live_runs
 from peercron.core.queries.workers import workers_of
 from peercron.core.reasons import words
 from peercron.core.views.json_rows import instant
-from peercron.core.views.shard_summaries import FAILED_STATES, ShardRow, is_cut_off, shard_rows, shard_summary
+from peercron.core.views.shard_summaries import (
+    FAILED_STATES,
+    ShardRow,
+    is_cut_off,
+    last_unindented_line,
+    shard_rows,
+    shard_summary,
+)
 from peercron.core.views.workers import by_name, state_of
 
 if TYPE_CHECKING:
@@ -71,7 +78,7 @@ def equal_workers(state: ClusterState, group: str) -> list[EqualWorkers]:
 def run_hosts(state: ClusterState, run: Run) -> RunHosts:
     rows = [] if run.parent else shard_rows(state, run)
     window = (run.definition.concurrency.per_job or None) if run.definition is not None else None
-    summary = shard_summary(state, run, [row for row in rows if _outcome(state, row) == "failed"])
+    summary = shard_summary(state, run, [_by_error_line(row) for row in rows if _outcome(state, row) == "failed"])
     return {
         "id": run.id,
         "job": run.job_key,
@@ -95,6 +102,12 @@ def _outcome(state: ClusterState, row: ShardRow) -> HostOutcome:
     if row.state in FAILED_STATES:
         return "offline" if row.state is RunState.LOST and not row.attempts else "failed"
     return "disconnected" if is_cut_off(state, row) else _OUTCOMES.get(row.state, "skipped")
+
+
+def _by_error_line(row: ShardRow) -> ShardRow:
+    """Drop the reason of a shard that has an error line, so that equal lines form one group whatever the exit code."""
+    has_line = bool(row.attempts and last_unindented_line(row.attempts[-1].output_tail))
+    return row._replace(state=RunState.FAILED, reason="") if has_line else row
 
 
 def _by_outcome(state: ClusterState, rows: Iterable[ShardRow]) -> list[HostsWithOutcome]:

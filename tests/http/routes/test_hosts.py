@@ -42,7 +42,8 @@ async def test_a_rolling_run_tells_its_window_its_budget_and_the_outcome_on_each
     run_id = roll(state)
     assert (await site.get(f"/v1/runs/{run_id}/hosts")).json["expected_end"] is None
     work(state, run_id, (0, 1))
-    work(state, run_id, (2, 3), exit_code=100, reason="exit code 100", output_tail=f"start\n{LOCKED}\n")
+    work(state, run_id, (2,), exit_code=100, reason="exit code 100", output_tail=f"start\n{LOCKED}\n")
+    work(state, run_id, (3,), exit_code=1, reason="exit code 1", output_tail=f"\x1b[31m{LOCKED}\n")
     done(state, replace(started(state.runs[f"{run_id}#4"]), started_ms=state.now_ms))
     body = (await site.get(f"/v1/runs/{run_id}/hosts")).json
     assert outcomes(body) == {

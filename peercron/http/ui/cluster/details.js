@@ -53,7 +53,7 @@ function membersCard() {
     { title: "Members" },
     table({
       label: "Members in detail",
-class: "hosts",
+      class: "hosts",
       rows: members,
       key: memberKey,
       columns: [

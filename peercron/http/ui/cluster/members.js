@@ -25,7 +25,7 @@ export function membersCard(list) {
     loaded(list, ({ members }) =>
       table({
         label: "Members",
-class: "hosts",
+        class: "hosts",
         rows: currentMembers().map((row) => ({ since: members.find(({ id }) => id === row.id)?.since, ...row })),
         key: memberKey,
         columns: [

@@ -38,7 +38,7 @@ export const stateOf = (kind) => (BAD.includes(kind) ? "failed" : "warning");
 export function pageOf(kind, subject) {
   if (kind === "dead_letters") return href("queue", subject);
   if (subject.includes("/")) return href("job", subject);
-  return href("cluster", "", { tab: kind === "workers_lost" && "workers" });
+  return href("cluster", "", kind === "workers_lost" ? { tab: "hosts", state: "lost" } : {});
 }
 
 /** Draw a sentence such as "infra/backup failed". @param {string} kind @param {string} subject */
