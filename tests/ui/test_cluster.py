@@ -165,8 +165,8 @@ async def shows_findings_and_events(page):
     await go(page, "events")
     await page.says(".tabs [aria-current]", "Events")
     await page.choose(".toolbar select", "Group")
-    await page.wait("document.querySelectorAll('tbody tr').length === 1")
-    await page.says("tbody", "Group pruned")
+    await page.says(".foot", "--kind group")
+    assert await texts(page, "td[data-name=Event]") == ["Group complete", "Group pruned"]
 
 
 async def offers_a_reader_no_action(page, scene):
