@@ -20,6 +20,7 @@ CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shuti
 START_S = 20.0
 WAIT_S = 10.0
 POLL_S = 0.05
+TABS_MAX = 200
 #: The browser must not update itself, report anything, or contact any host but the page's node.
 FLAGS = (
     *("--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-dev-shm-usage"),
@@ -31,14 +32,13 @@ KEY_CODES = {"Backspace": 8, "Tab": 9, "Enter": 13, "Escape": 27, " ": 32, "Page
 KEY_CODES |= {"Home": 36, "ArrowLeft": 37, "ArrowUp": 38, "ArrowRight": 39, "ArrowDown": 40}
 
 #: With the mouse, returns the point at which the element can be pressed, or null if the element is missing or covered.
-#: With the keyboard, gives the element the focus, or returns null if the tab key does not reach it.
+#: With the keyboard, returns whether the element has the focus, and in which direction the tab key reaches it.
 PLACE = """(element, byKeyboard) => {
   if (!element || element.disabled) return null;
   const box = element.type === "checkbox";
   if (byKeyboard) {
-    if (element.tabIndex < 0) return null;
-    element.focus();
-    return document.activeElement === element ? { box } : null;
+    const follows = document.activeElement.compareDocumentPosition(element) & Node.DOCUMENT_POSITION_FOLLOWING;
+    return { box, reached: document.activeElement === element, back: !follows };
   }
   element.scrollIntoView({ block: "center", inline: "center" });
   const area = element.getClientRects()[0];
@@ -149,15 +149,24 @@ class Page:
             f"[...document.querySelectorAll({selector!r})]"
             f".find((one) => one.checkVisibility() && (one.textContent + one.ariaLabel).includes({json.dumps(text)}))"
         )
-        place = await self.wait(f"({PLACE})({found}, {json.dumps(self.by_keyboard)})")
         if self.by_keyboard:
-            await self.press(" " if place["box"] else "Enter")
+            await self.press(" " if (await self._tab_to(found))["box"] else "Enter")
             return
+        place = await self.wait(f"({PLACE})({found}, false)")
         await self.tell("Input.dispatchMouseEvent", type="mouseMoved", x=place["x"], y=place["y"])
         place = await self.wait(f"({PLACE})({found}, false)")  # the page may have changed before the mouse was there
         for kind in ("mousePressed", "mouseReleased"):
             where = {"x": place["x"], "y": place["y"]}
             await self.tell("Input.dispatchMouseEvent", type=kind, button="left", clickCount=1, **where)
+
+    async def _tab_to(self, element: str) -> dict[str, bool]:
+        """Press the tab key until the element, which is a JavaScript expression, has the focus."""
+        for _ in range(TABS_MAX):
+            place: dict[str, bool] = await self.wait(f"({PLACE})({element}, true)")
+            if place["reached"]:
+                return place
+            await self.press("Tab", shift=place["back"])
+        raise AssertionError(f"the tab key does not reach {element}")
 
     async def press(self, *keys: str, control: bool = False, shift: bool = False) -> None:
         """Press keys, one after another: characters, or names such as "Enter", "Tab" and "ArrowDown"."""
@@ -171,7 +180,7 @@ class Page:
     async def fill(self, selector: str, text: str) -> None:
         """Replace the text of a field: go there with the mouse or the keyboard, select all, and type."""
         if self.by_keyboard:
-            await self.wait(f"({PLACE})(document.querySelector({selector!r}), true)")
+            await self._tab_to(f"document.querySelector({selector!r})")
         else:
             await self.click(selector)
         await self.press("a", control=True)
@@ -180,7 +189,7 @@ class Page:
     async def choose(self, selector: str, label: str) -> None:
         """Choose an option of a `select` with the arrow keys. A headless browser does not open its list."""
         field = f"document.querySelector({selector!r})"
-        await self.wait(f"({PLACE})({field}, true)")
+        await self._tab_to(field)
         labels = await self.look(f"[...{field}.options].map((option) => option.text)")
         steps = labels.index(label) - await self.look(f"{field}.selectedIndex")
         await self.press(*["ArrowDown" if steps > 0 else "ArrowUp"] * abs(steps))

@@ -49,7 +49,7 @@ const ITEM_COLUMNS = [
     (item) =>
       h("div", {}, h("code", {}, payloadText(item)), item.reason && h("code", { class: "bad tone" }, item.reason)),
   ],
-  ["State", ({ state }) => capitalized(state.replace("_", " ")), "tight"],
+  ["State", ({ state }) => capitalized(state.replace("_", " ")), "nowrap"],
   ["Priority", ({ priority }) => priority, "num"],
   ["Attempts", ({ attempts }) => attempts, "num"],
   ["Put", ({ put_at }) => time(put_at), "num"],

@@ -8,7 +8,7 @@ import { changedKeys, isEqual, merge, tomlOf, withValueAt } from "./definitions.
 /**
  * @typedef {import("./definitions.js").Definition} Definition
  * @typedef {Api.Change & {definition: Definition, toml: string}} Planned
- * @typedef {{job: Api.JobView, definition: Definition, toml: string}} Stored a revision of the job in the cluster
+ * @typedef {{job: Api.JobView, definition: Definition}} Stored a revision of the job in the cluster
  */
 
 const PAUSE_MS = 250;
@@ -35,8 +35,9 @@ async function plan(job, replaces) {
  */
 export async function readStored(key, job) {
   const known = job ?? (await read(`/v1/jobs/${part(key)}`));
-  const { definition, toml } = await plan(await readText(`/v1/export?format=toml&name=${part(key)}`), key);
-  return { job: known, definition, toml };
+  const { definition } = await plan(await readText(`/v1/export?format=toml&name=${part(key)}`), key);
+  // Without the key `paused`, a save neither begins nor ends a pause.
+  return { job: known, definition: withValueAt(definition, "paused", undefined) };
 }
 
 export class Draft {

@@ -46,16 +46,16 @@ function columns(ofCluster) {
   return [
     [
       "Channel",
-      ({ name, failing_since }) =>
+      ({ name, failing_since, sent_at }) =>
         h(
           "span",
           { class: "row" },
-          stateIcon(failing_since ? "failing" : "ok"),
+          stateIcon(failing_since ? "failing" : sent_at ? "ok" : "new"),
           h("b", {}, name),
           ofCluster.includes(name) && h("span", { class: "tag", title: "Gets alerts about the cluster" }, "cluster"),
         ),
     ],
-    ["Kind", ({ kind }) => kind, "tight"],
+    ["Kind", ({ kind }) => kind, "nowrap"],
     ["To", ({ target, file }) => (target ? h("code", {}, target) : muted(file ? `secret in ${file}` : "–"))],
     ["Last sent", delivery],
     [

@@ -40,7 +40,7 @@ const TOKEN_COLUMNS = [
 
 /** @type {import("../parts/table.js").Column<Api.EventView>[]} */
 const CHANGE_COLUMNS = [
-  ["Time", ({ at }) => time(at), "tight"],
+  ["Time", ({ at }) => time(at), "nowrap"],
   ["Who", ({ by }) => by || muted("–")],
   ["Change", ({ what }) => capitalized(what.replaceAll("_", " "))],
   ["Object", ({ name }) => name || muted("–")],
