@@ -84,10 +84,10 @@ async def test_the_dashboard_reads_and_writes_behind_nginx(tmp_path: Path) -> No
                 for n, url in enumerate(urls):
                     cluster.add_job({"name": f"job-{n}", "shell": "true", "schedule": "0 3 * * *"})
                     await page.open(f"{url}/#/job/default%2Fjob-{n}")
-                    await page.says("#main", "0 3 * * *")
-                    await page.click("#main button", "Pause")
-                    await page.click("dialog[open] button[value=yes]")
-                    await page.says("#notices", "paused")
+                    await page.says("#view", "0 3 * * *")
+                    await page.click(".head button", "Pause")
+                    await page.click("dialog[open] button", "Pause")
+                    await page.says("#toasts", "Paused")
                     assert cluster.request("GET", f"/v1/jobs/job-{n}")["paused"]
                 assert page.wrong == []
 

@@ -186,6 +186,25 @@ class Page:
         await self.press("a", control=True)
         await (self.tell("Input.insertText", text=text) if text else self.press("Backspace"))
 
+    async def focus(self, selector: str) -> None:
+        """Go to the first part of a field with several parts, such as one for a time."""
+        field = f"document.querySelector({selector!r})"
+        if self.by_keyboard:
+            await self._tab_to(field)
+        else:
+            x, y = await self.wait(f"(({{x, y}}) => [x + 4, y + 10])({field}.getBoundingClientRect())")
+            for kind in ("mousePressed", "mouseReleased"):
+                await self.tell("Input.dispatchMouseEvent", type=kind, button="left", clickCount=1, x=x, y=y)
+        await self.press(*["ArrowLeft"] * 5)
+
+    async def pick(self, label: str) -> None:
+        """Choose an item of the open menu, with the mouse or the arrow keys."""
+        if not self.by_keyboard:
+            await self.click(".menu button", label)
+            return
+        labels = await self.wait("[...document.querySelectorAll('.menu :enabled')].map((item) => item.textContent)")
+        await self.press(*["ArrowDown"] * next(n for n, text in enumerate(labels) if label in text), "Enter")
+
     async def choose(self, selector: str, label: str) -> None:
         """Choose an option of a `select` with the arrow keys. A headless browser does not open its list."""
         field = f"document.querySelector({selector!r})"

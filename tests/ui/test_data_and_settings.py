@@ -28,9 +28,9 @@ async def page(cluster, tmp_path):
 @pytest.mark.parametrize("queue", ["mail", "mail-dead"])
 async def test_dead_letters_are_replayed_from_the_page_of_either_queue(cluster, page, queue):
     cluster.request("PUT", MAIL, {"max_attempts": 1})
-    cluster.request("POST", f"{MAIL}/items", {"payload": 1})
-    [item] = cluster.request("POST", f"{MAIL}:receive", {})["items"]
-    cluster.request("POST", f"{MAIL}/items/{item['id']}:nack", {"token": item["delivery"]})
+    item = cluster.request("POST", f"{MAIL}/items", {"payload": 1})["id"]
+    token = cluster.request("POST", f"{MAIL}:receive", {})["token"]
+    cluster.request("POST", f"{MAIL}/items/{item}:nack", {"token": token})
     await go(page, f"#/queue/default%2F{queue}", queue)
     await page.click(".head button", "Replay")
     await confirm(page, "Replay")
@@ -98,7 +98,10 @@ async def test_channels_calendars_and_pools_are_created_only_under_a_free_name(c
     await page.says(f"{DIALOG} [role=alert]", "exists")
     await page.fill(f"{DIALOG} [name=name]", "api")
     await confirm(page, "Save")
-    assert [(pool["name"], pool["size"]) for pool in cluster.request("GET", "/v1/pools")["pools"]] == [("api", 9), ("db", 2)]
+    assert [(pool["name"], pool["size"]) for pool in cluster.request("GET", "/v1/pools")["pools"]] == [
+        ("api", 9),
+        ("db", 2),
+    ]
     await page.click(".tabs a", "Calendars")
     await page.click(".card button", "New calendar")
     await page.fill(f"{DIALOG} [name=name]", "holidays")

@@ -7,14 +7,10 @@ from pathlib import Path
 import pytest
 
 from tests.system.processes import Cluster, Node, cluster_in, wait_for
-from tests.ui.browser import CHROMIUM, Page, browser
+from tests.ui.browser import Page, browser
+from tests.ui.steps import DIALOG, IN_A_BROWSER, go, open_on
 
-pytestmark = [
-    pytest.mark.xdist_group("nodes"),
-    pytest.mark.skipif(
-        CHROMIUM is None, reason="no chromium: the dashboard is not tested in a browser (apt install chromium)"
-    ),
-]
+pytestmark = IN_A_BROWSER
 
 JOBS = 50
 LINES = 60
@@ -30,8 +26,7 @@ async def test_work_in_the_dashboard_survives_a_new_leader(tmp_path: Path) -> No
         near, far = cluster.others(leader)
         cluster.add_job({"name": "talker", "shell": shell, "webhook": True, "nodes": [far.name]})
         async with browser(tmp_path / "browser") as page:
-            await page.open(f"http://{near.host}:{near.http_port}/")
-            await page.says("#health", "healthy")
+            await open_on(page, near, "#/jobs?q=job-")
             await pauses_all_jobs(page, cluster, leader)
             lead_again(cluster, leader)
             await edits_a_job(page, cluster, leader)
@@ -49,38 +44,52 @@ def lead_again(cluster: Cluster, killed: Node) -> None:
 
 
 async def pauses_all_jobs(page: Page, cluster: Cluster, leader: Node) -> None:
-    await page.wait("document.getElementById('filter') !== null")
-    await page.look("(filter.value = 'job-', filter.dispatchEvent(new Event('input')))")
-    await page.click('input[aria-label="Mark job-1"]')
-    for text in (f"Mark all {JOBS}", f"Pause {JOBS}"):
-        await page.click(".choosing button", text)
-    await page.click("dialog[open] button[value=yes]")
-    await page.wait("performance.getEntriesByType('resource').filter(({name}) => name.endsWith(':pause')).length > 5")
+    await page.click("tbody input[type=checkbox]")
+    for text in (f"Select all {JOBS}", "Pause"):
+        await page.click(".selected button", text)
+        await page.says(".selected", f"{JOBS} jobs selected")
+    await page.look(  # the eleventh request is sent when the leader is dead
+        """{
+          const send = window.fetch;
+          const killed = new Promise((resolve) => (window.goOn = resolve));
+          window.pauses = 0;
+          window.fetch = async (path, options) => {
+            if (path.endsWith(":pause") && ++window.pauses === 11) await killed;
+            return send(path, options);
+          };
+        }"""
+    )
+    await page.click(f"{DIALOG} button", f"Pause {JOBS} jobs")
+    await page.wait("window.pauses === 11")
     leader.kill()
-    await page.says("#notices", f"pause: {JOBS} jobs", 30)
+    await page.look("window.goOn()")
+    await page.says("#toasts", f"Paused {JOBS} jobs", 30)
     jobs = cluster.request("GET", "/v1/jobs?limit=1000")["jobs"]
     assert sum(job["paused"] for job in jobs) == JOBS
+    events = await page.look("import('./ui/lib/event_stream.js').then((module) => module.newestEvents('job'))")
+    paused = [event["name"] for event in events if event["what"] == "paused"]
+    assert len(paused) == len(set(paused)) == JOBS
 
 
 async def edits_a_job(page: Page, cluster: Cluster, leader: Node) -> None:
-    before = cluster.request("GET", "/v1/jobs/job-1")["revision"]
-    await page.look("location.hash = '#/edit/default%2Fjob-1'")
-    await page.wait("document.querySelector('#toml')?.value.includes('0 3')")
-    await page.look("((toml.value = toml.value.replace('0 3', '0 4')), toml.dispatchEvent(new Event('input')))")
-    await page.says("#main", '"0 3 * * *" → "0 4 * * *"')
+    await go(page, "#/edit/default%2Fjob-1", "Edit job-1")
+    await page.fill("[name=schedule]", "0 4 * * *")
+    await page.says("aside .diff", "0 4 * * *")
     leader.kill()
-    await page.click("#main .buttons button")
+    await page.click(".saving button", "Save as revision 2")
     await page.wait("location.hash.startsWith('#/job/')", 30)
     found = cluster.request("GET", "/v1/jobs/job-1")
-    assert (found["schedule"], found["revision"] > before) == ("0 4 * * *", True)
+    assert (found["schedule"], found["revision_number"]) == ("0 4 * * *", 2)
 
 
 async def follows_an_output(page: Page, cluster: Cluster, leader: Node) -> None:
     run = cluster.request("POST", "/v1/jobs/talker:run")["id"]
-    await page.look(f"location.hash = '#/run/{run.replace('/', '%2F')}'")
-    await page.says("#output", "line 5\n")
+    await go(page, f"#/run/{run.replace('/', '%2F')}", "talker")
+    await page.says(".log", "line 5\n")
     leader.kill()
-    await page.says("#output", f"line {LINES}\n", 30)
-    lines = await page.look("[...document.querySelectorAll('#output .line')].map((line) => line.textContent.trim())")
+    await page.says(".log", "End of the output", 30)
+    lines = await page.look(
+        "[...document.querySelectorAll('.log > p:not(.note) > span')].map((line) => line.textContent)"
+    )
     assert lines == [f"line {n}" for n in range(1, LINES + 1)]
     wait_for(lambda: [entry["outcome"] for entry in cluster.ledger("talker")] == ["succeeded"], "the end of the run")

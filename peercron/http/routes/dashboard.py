@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import zlib
 from dataclasses import dataclass
 from importlib import resources
@@ -26,6 +27,9 @@ SECURITY_POLICY: Final = "; ".join(
         "object-src 'none'",
     ]
 )
+
+#: A comment that has its lines for itself, or the indentation of a line.
+_COMMENT_OR_INDENTATION: Final = re.compile(rb"^ *(?://.*|/\*(?:[^*]|\*(?!/))*\*/)$|^ +", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +60,17 @@ class DashboardFiles:
 DASHBOARD_FILES: web.AppKey[DashboardFiles] = web.AppKey("dashboard_files", DashboardFiles)
 
 
+def without_comments(script: bytes) -> bytes:
+    """Return a script or a style sheet as it is sent, so that comments and types cost no transfer.
+
+    Each line keeps its number. No text in a script may span several lines.
+
+    >>> without_comments(b'/**\\n * Why.\\n */\\nif (a)\\n  b("//"); // stays')
+    b'\\n\\n\\nif (a)\\nb("//"); // stays'
+    """
+    return _COMMENT_OR_INDENTATION.sub(lambda found: b"\n" * found[0].count(b"\n"), script)
+
+
 def _read_files() -> dict[str, DashboardFile]:
     root = resources.files("peercron.http").joinpath("ui")
     paths = {path.name: path for path in root.iterdir()}
@@ -67,7 +82,7 @@ def _read_files() -> dict[str, DashboardFile]:
         content_type = api.CONTENT_TYPES.get(name.rpartition(".")[2])
         if content_type is None:
             continue
-        body = path.read_bytes()
+        body = without_comments(path.read_bytes()) if name.endswith((".js", ".css")) else path.read_bytes()
         if name == "index.html":  # the style sheet reaches only icons that are a part of the page
             body = body.replace(b"<!-- icons.svg -->", paths["icons.svg"].read_bytes())
         files[name] = DashboardFile(content_type, body, zlib.compress(body, 9), content_etag(body))

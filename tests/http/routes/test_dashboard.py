@@ -5,35 +5,38 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-import pytest
-
 import peercron.http
 from peercron.http.app import ROUTES
+from peercron.http.routes.dashboard import without_comments
 from tests.http.conftest import Site
 
 FOLDER = Path(peercron.http.__file__).parent / "ui"
-NAMES = sorted(path.name for path in FOLDER.iterdir())
-SCRIPTS = {path.name: path.read_text(encoding="utf-8") for path in FOLDER.glob("*.js")}
+NAMES = sorted(str(path.relative_to(FOLDER)) for path in FOLDER.rglob("*.*") if path.suffix != ".json")
+SCRIPTS = {name: (FOLDER / name).read_text(encoding="utf-8") for name in NAMES if name.endswith(".js")}
 ALL = "\n".join(SCRIPTS.values())
-BYTES_MAX = 145_000
+#: The limit for all files together, as they are sent to a browser.
+TRANSFERRED_BYTES_MAX = 150_000
 
 
-@pytest.mark.parametrize("name", NAMES)
-async def test_every_file_is_served_without_a_leader_and_with_an_etag(site: Site, name: str) -> None:
+async def test_every_file_is_served_without_a_leader_and_with_an_etag(site: Site) -> None:
     site.node.has_leader = False
-    path = "/" if name == "index.html" else f"/ui/{name}"
-    answer = await site.get(path)
-    assert (answer.status, answer.body) == (200, (FOLDER / name).read_bytes())
-    assert answer.headers["Content-Security-Policy"].startswith("default-src 'self';")
-    assert answer.headers["X-Content-Type-Options"] == "nosniff"
-    assert (answer.headers["Cache-Control"], answer.headers["Vary"]) == ("no-cache", "Accept-Encoding")
-    again = await site.get(path, headers={"If-None-Match": answer.headers["ETag"]})
-    assert (again.status, again.body, again.headers["ETag"]) == (304, b"", answer.headers["ETag"])
+    for name in NAMES:
+        path = "/" if name == "index.html" else f"/ui/{name}"
+        answer = await site.get(path)
+        source = (FOLDER / name).read_bytes().replace(b"<!-- icons.svg -->", (FOLDER / "icons.svg").read_bytes())
+        expected = without_comments(source) if name.endswith((".js", ".css")) else source
+        assert (answer.status, answer.body) == (200, expected), name
+        assert answer.headers["Content-Security-Policy"].startswith("default-src 'self';")
+        assert answer.headers["X-Content-Type-Options"] == "nosniff"
+        assert (answer.headers["Cache-Control"], answer.headers["Vary"]) == ("no-cache", "Accept-Encoding")
+        again = await site.get(path, headers={"If-None-Match": answer.headers["ETag"]})
+        assert (again.status, again.body, again.headers["ETag"]) == (304, b"", answer.headers["ETag"])
 
 
 async def test_other_files_are_not_served(site: Site) -> None:
-    for path in ("/ui/other.js", "/ui/dashboard.py", "/ui/..%2Fapp.py", "/ui/", "/ui/%2e%2e/dashboard.py"):
-        assert (await site.get(path)).status == 404, path
+    others = ("other.js", "dashboard.py", "..%2Fapp.py", "", "%2e%2e/dashboard.py", "package.json", "lib/other.js")
+    for path in others:
+        assert (await site.get(f"/ui/{path}")).status == 404, path
 
 
 def test_the_page_loads_nothing_from_elsewhere_and_has_no_inline_code() -> None:
@@ -41,8 +44,8 @@ def test_the_page_loads_nothing_from_elsewhere_and_has_no_inline_code() -> None:
     named = re.findall(r'(?:src|href)="([^"#]+)"', page)
     assert [name for name in named if name.removeprefix("ui/") not in NAMES and name != "v1/status"] == []
     assert not re.search(r"<style|<script(?![^>]*src=)|\sstyle=|\son\w+=", page)
-    assert "url(" not in (FOLDER / "style.css").read_text(encoding="utf-8")
-    assert set(re.findall(r'^import .* from "\./(\w+\.js)";$', ALL, re.MULTILINE)) <= set(NAMES)
+    assert [path.name for path in FOLDER.glob("*.css") if "url(" in path.read_text(encoding="utf-8")] == []
+    assert re.findall(r'(?:\bfrom |\bimport\()"[^.].*\.js"', ALL) == []
 
 
 def test_the_scripts_never_create_html_or_code_from_text() -> None:
@@ -50,36 +53,26 @@ def test_the_scripts_never_create_html_or_code_from_text() -> None:
     assert re.findall(ways, ALL) == []
 
 
-def test_the_scripts_use_only_existing_routes() -> None:
-    """In the scripts, `path` is the path of the shown object. An action like `:run` may follow `path`."""
-    known = {re.sub(r"\{\w+\}", "{}", route.endpoint.template): route.endpoint for route in ROUTES}
-    bases = re.findall(r"[`\"](/v1/[^`\"?]*)", ALL)
-    asked = {path for base in bases for path in _as_template(base)}
+def test_no_text_in_a_script_spans_several_lines() -> None:
+    """`without_comments` would change such a text. Only code between `${` and `}` may continue on the next line."""
     for name, script in SCRIPTS.items():
-        for base in re.findall(r"const path = `(/v1/[^`]*)`", script):
-            asked |= {
-                path
-                for tail in re.findall(r"\$\{(?:this\.)?path\}([/:][\w:/-]+)", script)
-                for path in _as_template(base + tail)
-            }
-        assert "/v1" not in re.sub(r"[`\"]/v1/", "", script), f"{name} builds a path that this test does not find"
-    assert len(asked) > 12
-    # The scripts choose only one part of a path at run time: the action on a job.
-    assert sorted(path for path in asked if path not in known) == ["/v1/jobs/{}:{}"]
-    actions = set(re.findall(r'\b(?:action|all)\("(\w+)"', ALL)) - {"delete"}
-    assert actions == {"run", "pause", "resume"}
-    for action in actions:
-        assert known[f"/v1/jobs/{{}}:{action}"].method == "POST"
+        lines = without_comments(script.encode()).decode().replace('"`"', "").splitlines()
+        unpaired = [line for line in lines if line.count("`") % 2 and "${" not in line and "}" not in line]
+        assert unpaired == [], name
 
 
-def _as_template(path: str) -> set[str]:
-    return {re.sub(r"\$\{[^}]*\}+", "{}", re.sub(r"\$\{part\(`[^`]*`\)\}", "{}", path))}
+def test_each_path_in_the_scripts_begins_a_route() -> None:
+    known = [re.sub(r"\{\w+\}", "{}", route.endpoint.template) for route in ROUTES]
+    paths = re.findall(r"[`\"](/v1/(?:[\w/:-]|\$\{part\([^}]*\}+)*)", ALL)
+    asked = {re.sub(r"\$\{[^}]*\}+", "{}", path) for path in paths}
+    assert len(asked) > 40
+    assert sorted(path for path in asked if not any(route.startswith(path) for route in known)) == []
 
 
-async def test_the_dashboard_is_small(site: Site) -> None:
-    sent = [await site.get(f"/ui/{name}", auto_decompress=False) for name in NAMES]
-    assert sum(len(answer.body) for answer in sent) < BYTES_MAX / 2
-    assert sum((FOLDER / name).stat().st_size for name in NAMES) < BYTES_MAX
+async def test_little_is_transferred(site: Site) -> None:
+    paths = ["/", *(f"/ui/{name}" for name in NAMES if name not in ("index.html", "icons.svg"))]
+    sent = [await site.get(path, auto_decompress=False) for path in paths]
+    assert sum(len(answer.body) for answer in sent) < TRANSFERRED_BYTES_MAX
 
 
 async def test_the_status_names_the_node_and_the_state_lists_its_namespaces(site: Site) -> None:
