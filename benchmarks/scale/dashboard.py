@@ -2,8 +2,8 @@
 
     python -m benchmarks.scale.dashboard [--jobs 5000] [--workers 2000] [--idle-seconds 60]
 
-The cluster is the one of the dashboard's tests (`tests/ui/scene.py`), with three members and further jobs. Its schedules
-are paused while the traffic is counted, so that nothing changes. The browser reaches it through a relay that counts bytes.
+The cluster is that of the tests (`tests/ui/scene.py`), with three members and further jobs. For the traffic, its
+schedules are paused, so that nothing changes, and the browser reaches it through a relay that counts bytes.
 """
 
 from __future__ import annotations
