@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import RunState
+from peercron.core.terminal_text import last_shown_line
 from peercron.history.history_file import OWN_FLOW, Gap
 from peercron.history.schema import OUTCOMES, UNSERVED
 
@@ -125,7 +126,7 @@ def _row(
         ended_ms=ended_ms,
         exit_code=exit_code,
         flow=run_id if flow == OWN_FLOW else flow,
-        last_line=last_line,
+        last_line=last_line and last_shown_line(last_line),  # release 0.3.0 stored escape sequences
         cpu_ms=cpu_ms,
         peak_bytes=peak_bytes,
         token=token,

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from peercron.api.run_logs import MAP_PARTS, MatchingLine
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
-from peercron.core.terminal_text import shown_line
+from peercron.core.terminal_text import rows_from_end, shown_line
 
 #: A page has no further line once it has this many bytes.
 PAGE_BYTES: Final = 256 * 1024
@@ -96,9 +96,13 @@ def error_line_number(data: bytes) -> int | None:
     2
     """
     tail = data[data.rfind(b"\n", 0, -OUTPUT_TAIL_BYTES_MAX) + 1 :].decode(errors="replace").split("\n")
-    shown = [(number, shown_line(line)) for number, line in enumerate(tail, data.count(b"\n") - len(tail) + 2)]
-    rows = [(number, row) for number, line in shown for row in line.split("\n") if row.strip()]
-    return max((number for number, row in rows if not row[0].isspace()), default=rows[-1][0] if rows else None)
+    last_shown = None
+    for number, line in zip(range(data.count(b"\n") + 1, 0, -1), reversed(tail), strict=False):
+        for row in rows_from_end(line):
+            if not row[0].isspace():
+                return number
+            last_shown = last_shown or number
+    return last_shown
 
 
 def find_matches(data: bytes, text: str, *, line: int, limit: int, excerpts: bool) -> Matches:

@@ -41,6 +41,8 @@ class RecentOutputs:
     def __init__(self) -> None:
         #: The values also have the time at which the output was read from its start. The oldest comes first.
         self._outputs: dict[tuple[str, int], tuple[WholeOutput, float]] = {}
+        #: Searches take turns, because each thread that computes delays the event loop.
+        self.searching = asyncio.Lock()
 
     async def read(self, request: web.Request, wanted: Wanted) -> WholeOutput:
         """Return the output. Of one that grows, only the new bytes are fetched."""

@@ -81,9 +81,10 @@ async def find_matches(request: web.Request, query: api.MatchesQuery) -> api.Log
     """
     wanted = await find_attempt(request, query.attempt)
     data, _, missing = await request.app[RECENT_OUTPUTS].read(request, wanted)
-    found = await asyncio.to_thread(
-        lines.find_matches, data, query.text, line=query.line, limit=query.limit, excerpts=query.excerpts
-    )
+    async with request.app[RECENT_OUTPUTS].searching:
+        found = await asyncio.to_thread(
+            lines.find_matches, data, query.text, line=query.line, limit=query.limit, excerpts=query.excerpts
+        )
     return {
         "attempt": wanted.number,
         "count": found.total,

@@ -40,7 +40,15 @@ export class Log {
   /** How the attempt has ended, such as "exit code 1". */
   outcome = "";
   /** The keys of the log, for `View.keys`. */
-  keys = { n: () => this.moveToMatch(1), N: () => this.moveToMatch(-1), e: () => this.goToError() };
+  keys = {
+    n: () => this.moveToMatch(1),
+    N: () => this.moveToMatch(-1),
+    e: () => this.goToError(),
+    Home: () => this.goToStart(),
+    End: () => this.goToEnd(),
+    PageUp: () => this.#viewport.turnPage(-1),
+    PageDown: () => this.#viewport.turnPage(1),
+  };
 
   #run = "";
   #requests = new LogRequests("", 0);

@@ -34,6 +34,12 @@ export class Viewport {
     this.isFollowing = this.#belowEdge < 4 && (this.isFollowing || holdsLastLine);
   }
 
+  /** Scroll by the height between the notes, so that they hide no line from a reader. @param {1 | -1} step */
+  turnPage(step) {
+    this.element.focus();
+    this.element.scrollTop += step * (this.element.clientHeight - 3 * NOTE_HEIGHT);
+  }
+
   /** Return the numbers of the first and the last line that the reader sees. */
   visibleLines() {
     const { top, bottom } = this.element.getBoundingClientRect();

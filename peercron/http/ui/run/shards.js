@@ -66,7 +66,7 @@ function shardsTable(rows) {
     columns: [
       ["Log", ({ id, n, node }) => h("a", { class: "name", href: href("run", id) }, h("span", {}, `#${n} `), node)],
       ["State", ({ state }) => badge(state)],
-      ["Outcome", (shard) => h("div", {}, outcome(shard))],
+      ["Outcome", (shard) => (shard.reason || shard.attempt?.disconnected) && h("div", {}, outcome(shard))],
       ["Took", ({ attempt }) => took(attempt?.started_at, attempt?.finished_at), "num"],
     ],
   });

@@ -36,11 +36,11 @@ export function runView(id) {
       const run = await read(`/v1/runs/${part(id)}`, signal);
       job = run.job;
       this.title = `${short(job)} ${lookOf(run.state).word.toLowerCase()}`;
+      this.keys = hasLog(run) ? log.keys : undefined;
       if (hasLog(run)) log.show(run.id, chosenAttempt(run));
       return readAround(run, signal);
     },
     changedBy: (event) => event.kind === "run" && event.name === job,
-    keys: log.keys,
     close: () => log.close(),
     draw: (data) => [
       header(data, log),
