@@ -200,6 +200,53 @@ class JobHistory(TypedDict):
     missing: list[MissingTime]
 
 
+class DurationBar(TypedDict):
+    """The slots of a job in one step of a period. `run` stands for them: the longest failure, or else the longest run.
+
+    at: start of the step
+    took_ms: duration of `run`; null: it never started, or its start is not known
+    slots: number of the runs in the step, and of the slots without a run
+    failed: how many of these failed, timed out, were lost or were missed
+    """
+
+    at: Instant
+    run: str
+    scheduled_for: Instant
+    state: ValueOf[RunState]
+    took_ms: Count | None
+    slots: Count
+    failed: Count
+
+
+class JobDurations(TypedDict):
+    """How long the ended runs of a job took, by the time of their slots.
+
+    step_ms: length of a step; a period has at most about 100
+    bars: the steps that have slots, the oldest first
+    succeeded: number of the successful runs
+    failed: number of the runs that failed, timed out or were lost, and of the missed slots
+    median_ms: median duration of the successful runs; null: none is known
+    p95_ms: the time within which 95 % of them ended
+    longest_ms: duration of the longest of them
+    cpu_ms: the most CPU time that a run has used; null: not measured
+    peak_bytes: memory of the largest process of all runs; null: not measured
+    """
+
+    job: Key
+    since: Instant
+    until: Instant
+    step_ms: Count
+    bars: list[DurationBar]
+    succeeded: Count
+    failed: Count
+    median_ms: Count | None
+    p95_ms: Count | None
+    longest_ms: Count | None
+    cpu_ms: Count | None
+    peak_bytes: Count | None
+    missing: list[MissingTime]
+
+
 class SlotExplanation(TypedDict):
     """How a past slot ended, and why.
 
@@ -337,6 +384,9 @@ COPY: Final = Endpoint[CopyQuery, HistoryCopy]("copyHistory", "GET", "/v1/histor
 SEARCH_LOGS: Final = Endpoint[SearchQuery, FoundLines]("searchLogs", "GET", "/v1/logs", Scope.READ, reads=Reads.ONCE)
 WEEKS: Final = Endpoint[WeeksQuery, JobHistory](
     "getJobHistory", "GET", f"{JOB}/history", Scope.READ, reads=Reads.ONCE, path_parameters={"name": OF_JOB}
+)
+DURATIONS: Final = Endpoint[ReportQuery, JobDurations](
+    "getJobDurations", "GET", f"{JOB}/durations", Scope.READ, reads=Reads.ONCE, path_parameters={"name": OF_JOB}
 )
 EXPLAIN_SLOT: Final = Endpoint[SlotQuery, SlotExplanation](
     "explainSlot", "GET", f"{JOB}/slot", Scope.READ, reads=Reads.ONCE, path_parameters={"name": OF_JOB}

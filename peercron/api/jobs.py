@@ -287,6 +287,7 @@ class Explanation(TypedDict):
     """Why a job runs or does not run.
 
     why: sentences for people, the most important first
+    topics: the topic of each of these sentences, such as pause, run, capacity, upstream, trigger, last or resource
     nodes: the members; for a job with `workers`, the first 32 workers of its groups
     workers: for a job with `workers`, all workers of its groups by reason, which is empty for those that may run it;
         only the 10 most frequent reasons
@@ -296,6 +297,7 @@ class Explanation(TypedDict):
 
     job: Key
     why: list[str]
+    topics: list[str]
     nodes: list[NodeOfJob]
     workers: NotRequired[list[NodesWithReason]]
     heard: dict[str, ValueOf[RunState]]

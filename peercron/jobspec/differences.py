@@ -14,7 +14,7 @@ from peercron.text.credentials import without_passwords
 from peercron.units import parse_duration_ms
 
 #: Equal lines that a diff shows before and after a change. One line with OMITTED stands for those between changes.
-CONTEXT_LINES: Final = 2
+CONTEXT_LINES: Final = 1
 OMITTED: Final = "…"
 #: A summary names at most this many keys, and quotes values up to this length.
 KEYS_NAMED_MAX: Final = 3
@@ -120,15 +120,16 @@ def _diff(old: dict[str, Any], new: dict[str, Any], keys: list[str]) -> Iterator
     groups = SequenceMatcher(None, before, after).get_grouped_opcodes(CONTEXT_LINES) if keys else ()
     for number, group in enumerate(groups):
         yield from [OMITTED] if number else ()
-        first = before[group[0][1]] if before else _Line("", "")
+        signed: list[tuple[str, _Line]] = []
+        for action, old_from, old_to, new_from, new_to in group:
+            signed += [(" " if action == "equal" else "-", line) for line in before[old_from:old_to]]
+            signed += [("+", line) for line in after[new_from:new_to] if action != "equal"]
+        changed_tables = {line.table for sign, line in signed if sign != " "}
+        signed = [(sign, line) for sign, line in signed if line.table in changed_tables]
+        first = signed[0][1]
         if first.table and first.text != _header(first.table):
             yield f"  {_header(first.table)}"  # without it, a key of the table would look like a key of the job
-        for action, old_from, old_to, new_from, new_to in group:
-            if action == "equal":
-                yield from (f"  {line.text}" for line in before[old_from:old_to])
-            else:
-                yield from (f"- {line.text}" for line in before[old_from:old_to])
-                yield from (f"+ {line.text}" for line in after[new_from:new_to])
+        yield from (f"{sign} {line.text}" for sign, line in signed)
 
 
 class _Line(NamedTuple):

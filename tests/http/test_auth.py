@@ -56,6 +56,7 @@ ROUTES_BY_SCOPE = {
         | GET /v1/jobs/{name}/history | GET /v1/jobs/{name}/slot
         | GET /v1/slices | GET /v1/state | GET /v1/state/{namespace}/ | GET /v1/state/{namespace}/{key} | GET /v1/status
         | GET /v1/application-jobs
+        | GET /v1/jobs/{name}/durations
         | GET /v1/jobs/{name}/revisions | GET /v1/jobs/{name}/revisions/{number} | GET /v1/jobs/{name}/diff
         | GET /v1/snapshot | GET /v1/tokens | POST /v1/plan
     """,

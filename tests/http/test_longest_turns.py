@@ -145,7 +145,7 @@ async def read_views(walk: Walk) -> None:
     plain = await walk.ask("GET /v1/overview/jobs?limit=200000", **{"Accept-Encoding": "identity"})
     assert plain == await walk.ask("GET /v1/overview/jobs")
     for name in ("wide", "wide-0", "chain", "chain-99"):
-        for view in ("", "/explain", "/next?n=100", "/runs", "/ledger", "/history", "/slot?at=1s"):
+        for view in ("", "/explain", "/next?n=100", "/runs", "/ledger", "/history", "/durations", "/slot?at=1s"):
             await walk.ask(f"GET /v1/jobs/{name}{view}")
     await walk.measure("the problem watcher", ProblemWatcher(walk.site.node, walk.site.clock, None).look())
 

@@ -25,7 +25,7 @@ from peercron.core.command_result import Done
 from peercron.core.commands import Command, Proposal
 from peercron.core.commands.alerts import BeginMessage, RecordDelivery, ReportProblems, RouteAlerts, SetChannel
 from peercron.core.commands.calendars import SetCalendar
-from peercron.core.commands.jobs import PauseJob, PutJob
+from peercron.core.commands.jobs import ApplyJobs, PauseJob, PutJob
 from peercron.core.commands.locks import AcquireLock
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.message_queues import NackItems, PutItem, PutQueue, ReceiveItems
@@ -175,7 +175,8 @@ class Past:
         """Create a job or change it. Earlier changes stay."""
         job = self.jobs[key]
         job.keys.update(changes)
-        self._do(PutJob(read_job(job.table(str(self.folder / "app"))).definition), by)
+        definition = read_job(job.table(str(self.folder / "app"))).definition
+        self._do(ApplyJobs((definition,)) if by == "deploy" else PutJob(definition), by)
 
     def _plan_jobs(self) -> None:
         for job in self.jobs.values():

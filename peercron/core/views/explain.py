@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
-from itertools import islice
+from itertools import chain, islice
 from typing import TYPE_CHECKING
 
 from peercron.core.cluster_state import ClusterState
@@ -78,31 +78,44 @@ def explain(state: ClusterState, job: Job, now_ms: int | None = None) -> Explana
     """
     live = [state.runs[run_id] for run_id in state.live_runs.get(job.uid, ())]
     if isinstance(task := job.definition.task, ApplicationTask):
-        why = [*_pauses(state, job), *_live_runs(state, job, live), *_application(state, job, task)]
-        return {"job": job.key, "why": why, "nodes": [], "heard": {}}
+        why, topics = _by_topic(
+            pause=_pauses(state, job),
+            run=_live_runs(state, job, live),
+            application=_application(state, job, task),
+            last=_last_slot(state, job),
+        )
+        return {"job": job.key, "why": why, "topics": topics, "nodes": [], "heard": {}}
     nodes = {
         member.info.name: ineligibility(state, job.definition, member) for member in nodes_for(state, job.definition)
     }
     listed = islice(nodes.items(), WORKERS_LISTED if job.definition.workers else None)
+    why, topics = _by_topic(
+        pause=_pauses(state, job),
+        disconnection=_disconnections(state, job, live, now_ms),
+        run=_live_runs(state, job, live),
+        capacity=_full_nodes(state, job, live),
+        upstream=chain(_live_flows(state, job), _waiting_nights(state, job)),
+        trigger=_next_slot(state, job),
+        last=_last_slot(state, job),
+        resource=_resources(state, job, nodes),
+        workers=_unused_workers(state, job),
+    )
     explanation: Explanation = {
         "job": job.key,
-        "why": [
-            *_pauses(state, job),
-            *_disconnections(state, job, live, now_ms),
-            *_live_runs(state, job, live),
-            *_full_nodes(state, job, live),
-            *_live_flows(state, job),
-            *_waiting_nights(state, job),
-            *_next_slot(state, job),
-            *_resources(state, job, nodes),
-            *_unused_workers(state, job),
-        ],
+        "why": why,
+        "topics": topics,
         "nodes": [{"node": name, "may_run": not reason, "why": words(reason)} for name, reason in listed],
         "heard": _heard(state, job),
     }
     if job.definition.workers:
         explanation["workers"] = nodes_by_reason(sorted(nodes.items()))
     return explanation
+
+
+def _by_topic(**sentences: Iterable[str]) -> tuple[list[str], list[str]]:
+    """Return all sentences in order, and the topic of each."""
+    pairs = [(sentence, topic) for topic, some in sentences.items() for sentence in some]
+    return [sentence for sentence, _ in pairs], [topic for _, topic in pairs]
 
 
 def _application(state: ClusterState, job: Job, task: ApplicationTask) -> Iterator[str]:
@@ -116,7 +129,6 @@ def _application(state: ClusterState, job: Job, task: ApplicationTask) -> Iterat
         yield "no scheduler of the application is running"
     elif next_ms != -1 and is_abandoned(state, job):
         yield "the process that last had the job has ended; if no other one claims its next slot, it is deleted"
-    yield from _last_slot(state, job)
 
 
 def _heard(state: ClusterState, job: Job) -> dict[str, str]:
@@ -260,7 +272,6 @@ def _next_slot(state: ClusterState, job: Job) -> Iterator[str]:
         yield "the schedule has no more slots"
     else:
         yield from _next_slot_of_schedule(state, job, next_ms)
-    yield from _last_slot(state, job)
 
 
 def _last_slot(state: ClusterState, job: Job) -> Iterator[str]:

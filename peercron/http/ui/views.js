@@ -11,6 +11,7 @@ export const VIEWS = {
   // Jobs
   jobs: { place: "jobs", load: async () => (await import("./jobs/view.js")).jobsView },
   // One job
+  job: { place: "jobs", load: async () => (await import("./job/view.js")).jobView },
   // The editor
   new: { place: "jobs", load: async () => (await import("./editor/view.js")).newView },
   edit: { place: "jobs", load: async () => (await import("./editor/view.js")).editView },

@@ -273,6 +273,7 @@ def test_no_node_is_blamed_while_one_of_them_can_run_the_job() -> None:
     assert explain(state, job(state)) == {
         "job": "default/job",
         "why": ["the leader has not computed the next slot yet"],
+        "topics": ["trigger"],
         "nodes": [
             {"node": "a", "may_run": False, "why": "the node is drained"},
             {"node": "b", "may_run": True, "why": ""},

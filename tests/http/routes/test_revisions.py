@@ -163,3 +163,13 @@ async def test_the_day_of_a_draft_is_bounded_and_follows_the_clocks(site: Site, 
 async def test_an_error_of_a_draft_names_its_key(site: Site) -> None:
     answer = await site.ask("POST", "/v1/plan?draft=1", TEXT.replace("*/30 *", "0 25"), headers=TOML)
     assert [error["path"] for error in answer.json["errors"]] == ["jobs[0].schedule"]
+
+
+async def test_the_durations_of_a_job_lead_to_its_runs(site: Site) -> None:
+    await site.put_job()
+    await end_run(site, AttemptState.SUCCEEDED)
+    failed = await end_run(site, AttemptState.FAILED)
+    found = (await site.get(f"{JOB}/durations?since=7d")).json
+    assert (found["succeeded"], found["failed"], found["step_ms"]) == (1, 1, 7_200_000)
+    assert [(bar["run"], bar["slots"]) for bar in found["bars"]] == [(failed, 2)]
+    assert (await site.get("/v1/jobs/nobody/durations")).status == 404
