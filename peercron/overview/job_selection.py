@@ -11,16 +11,14 @@ from typing import Final
 from peercron.api.overview import Condition, FilterQuery, NamespaceCounts, Order
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INSTANT_MS_MAX
-from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState
-from peercron.core.model.task_kinds import ApplicationTask, CommandTask
-from peercron.core.model.triggers import CronTrigger, EventTrigger, HookTrigger, QueueTrigger
 from peercron.core.queries.packed_runs import decided_ms_of, has_outcome
 from peercron.core.queries.runs import duration_of_last_run
-from peercron.core.schedule.in_words import trigger_in_words
 from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively
 from peercron.overview.conditions import Unwell, conditions_of
-from peercron.overview.job_summaries import RECENT, next_slot_of, task_text
+from peercron.overview.job_search import matcher
+from peercron.overview.job_summaries import RECENT, next_slot_of
 
 #: Number of jobs that one step examines.
 PART_JOBS: Final = 200
@@ -68,11 +66,12 @@ async def select_jobs(
     words, selection = query.q.lower().split(), Selection()
     rank_of, wanted, only = _ranking(state, query.order, words, now_ms), query.condition, query.namespace
     parts = in_parts(state.jobs if uids is None else uids, _SLOW_ORDERS.get(query.order, PART_JOBS))
+    matches = matcher(words, len(state.jobs))
     places: list[Place] = []
     async for part in iterate_cooperatively(parts):
         for job in filter(None, map(state.jobs.get, part)):
             definition = job.definition
-            if only not in (None, definition.namespace) or (words and not matches(definition, words)):
+            if only not in (None, definition.namespace) or (words and not matches(job)):
                 continue
             conditions = conditions_of(state, job, unwell)
             for condition in conditions:
@@ -85,40 +84,6 @@ async def select_jobs(
             places = []
     selection.parts.append(sorted(places))
     return selection
-
-
-def matches(definition: Definition, words: Iterable[str]) -> bool:
-    """Return whether a job has each of these words, which are in lower case."""
-    text = ""
-    for word in words:
-        place, _, value = word.partition(":")
-        if place == "tag" and place != word:
-            has_word = any(not value or tag.lower() == value for tag in definition.tags)
-        elif place == "owner" and place != word:
-            has_word = value in definition.owner.lower()
-        elif place == "namespace" and place != word:
-            has_word = value in ("", definition.namespace.lower())
-        else:
-            has_word = word in definition.key.lower() or word in (text := text or _searched_text(definition))
-        if not has_word:
-            return False
-    return True
-
-
-def _searched_text(definition: Definition) -> str:
-    task, trigger = definition.task, definition.trigger
-    parts = [definition.description, definition.owner, definition.mode, *definition.tags, *definition.after]
-    if isinstance(task, CommandTask) and not task.container:
-        parts += (task.shell, *task.argv)  # `task_text` quotes the arguments, which takes long
-    else:
-        parts += (task_text(task), task.schedule if isinstance(task, ApplicationTask) else "")
-    if isinstance(trigger, CronTrigger):
-        parts += (*trigger.expressions, trigger.timezone)
-    elif isinstance(trigger, EventTrigger | QueueTrigger):
-        parts.append(trigger.name)
-    else:
-        parts.append("webhook" if isinstance(trigger, HookTrigger) else trigger_in_words(trigger))
-    return " ".join(parts).lower()
 
 
 def _ranking(

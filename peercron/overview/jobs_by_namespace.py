@@ -15,6 +15,8 @@ from peercron.overview.job_summaries import summary_of
 
 #: Number of jobs that the namespaces list together, besides those that the request opens.
 ROWS_SHOWN: Final = 60
+#: A search lists fewer, because a page draws them after each key.
+FOUND_SHOWN: Final = 20
 #: Of that number, a namespace may take at least this many.
 ROWS_PER_NAMESPACE_MIN: Final = 6
 _QUIET: Final = frozenset({api.Condition.SUCCEEDED, api.Condition.CANCELLED, api.Condition.NEW})
@@ -61,10 +63,11 @@ async def _chosen_jobs(
 ) -> Mapping[str, list[str]]:
     """Return namespace -> uids of the jobs that it lists."""
     opened, chosen = api.opened_rows(query.open), {name: list[str]() for name in names}
-    is_short = selection.matched <= ROWS_SHOWN
+    budget = FOUND_SHOWN if query.q else ROWS_SHOWN
+    is_short = selection.matched <= budget
     lists_quiet_jobs = is_short or len(names) == 1 or bool(query.q or query.condition)
-    share = ROWS_SHOWN if is_short else max(ROWS_PER_NAMESPACE_MIN, ROWS_SHOWN // len(names))
-    unasked_left, opened_left = ROWS_SHOWN, api.GROUPED_JOBS_MAX - ROWS_SHOWN
+    share = budget if is_short else max(ROWS_PER_NAMESPACE_MIN, budget // len(names))
+    unasked_left, opened_left = budget, api.GROUPED_JOBS_MAX - ROWS_SHOWN
     async for uid in iterate_cooperatively(selection.in_order()):
         job = state.jobs.get(uid)
         if job is None or (listed := chosen.get(name := job.definition.namespace)) is None:

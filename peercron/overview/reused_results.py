@@ -13,7 +13,7 @@ from peercron.clock import Clock
 T = TypeVar("T")
 
 #: A result that took less time is computed again for each request, so that it shows the client's last write.
-EXPENSIVE_S: Final = 0.25
+EXPENSIVE_S: Final = 1.0
 #: An expensive result is reused for this multiple of the time that it took, and at most for REUSED_S_MAX.
 REUSE_FACTOR: Final = 5
 REUSED_S_MAX: Final = 20.0

@@ -13,6 +13,6 @@ async def test_only_an_expensive_result_is_reused_and_only_for_a_while() -> None
         return next(numbers)
 
     assert [await results.get("cheap", lambda: compute(0.01)) for _ in range(2)] == [0, 1]
-    assert [await results.get("expensive", lambda: compute(1)) for _ in range(2)] == [2, 2]
-    clock.advance(REUSE_FACTOR + 0.1)
-    assert await results.get("expensive", lambda: compute(1)) == 3
+    assert [await results.get("expensive", lambda: compute(2)) for _ in range(2)] == [2, 2]
+    clock.advance(2 * REUSE_FACTOR + 0.1)
+    assert await results.get("expensive", lambda: compute(2)) == 3

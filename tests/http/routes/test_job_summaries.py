@@ -106,6 +106,8 @@ async def test_jobs_are_searched_counted_sorted_and_paged(site: Site) -> None:
     found = (await site.get("/v1/overview/jobs?condition=running")).json
     assert (found["total"], found["matched"], found["jobs"][0]["condition"]) == (4, 1, "failing")
     assert found["counts"] == {"failing": 1, "running": 1, "succeeded": 1, "new": 2}
+    await put(site, "shop/cart", description="Edited")
+    assert (await names(site, "q=edited"), await names(site, "q=does")) == (["cart"], [])
 
 
 async def test_of_many_jobs_each_namespace_lists_those_that_need_attention(site: Site, monkeypatch) -> None:

@@ -36,7 +36,8 @@ const CONDITIONS = [
   ["paused", true],
 ];
 const COLUMNS = ["Select", "State", "Job", "Schedule", "Last runs", "Last", "Took", "Next", "Actions"];
-const PAGE_ROWS = 100;
+/** A search has short pages, because they are drawn after each key. */
+const pageRows = () => (param("q") ? 20 : 100);
 /** A namespace with more jobs is listed in pages. */
 const OPENED_MAX = 200;
 const NAMESPACES_MAX = 1000;
@@ -85,7 +86,7 @@ export function jobsView() {
       const { filter, order, isGrouped, opened, offset } = choices();
       const part = isGrouped
         ? { open: openText(opened), limit: param("all") && NAMESPACES_MAX }
-        : { offset, limit: PAGE_ROWS };
+        : { offset, limit: pageRows() };
       /** @type {List} */
       const list = await read(
         `/v1/overview/${isGrouped ? "namespaces" : "jobs"}${query({ ...filter, order, slots: 14, ...part })}`,
@@ -261,7 +262,7 @@ function rest(list) {
   return h(
     "p",
     { class: "row pager" },
-    offset > 0 && step("Previous", { offset: Math.max(0, Math.min(offset, list.matched) - PAGE_ROWS) }),
+    offset > 0 && step("Previous", { offset: Math.max(0, Math.min(offset, list.matched) - pageRows()) }),
     end > offset && muted(`${numberText(offset + 1)} to ${numberText(end)} of ${numberText(list.matched)}`),
     end < list.matched && step("Next", { offset: end }),
   );
