@@ -220,6 +220,13 @@ JobPatch = msgspec.defstruct(
     namespace={"__doc__": "The keys to change (JSON merge patch, RFC 7396). null removes a key."},
     kw_only=True,
 )
+JobMove = msgspec.defstruct(
+    "JobMove",
+    [],
+    bases=(JobPut,),
+    namespace={"__doc__": "The new `name` and `namespace` alone, or a whole job as in jobs.toml."},
+    kw_only=True,
+)
 
 
 class JobList(TypedDict):
@@ -467,7 +474,7 @@ MOVE: Final = Endpoint[NoQuery, JobView](
     f"{JOB}:move",
     Scope.JOBS,
     responses={200: _CREATED},
-    body=Content(kinds={JSON: JobTable, TOML: TEXT}, example={"namespace": "reports", "name": "nightly"}),
+    body=Content(kinds={JSON: JobMove, TOML: TEXT}, example={"namespace": "reports", "name": "nightly"}),
     headers=("If-Match",),
     path_parameters=_NAME,
 )

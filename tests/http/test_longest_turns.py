@@ -186,7 +186,7 @@ async def change_jobs(walk: Walk, size: Size) -> None:
         await walk.ask(f"GET /v1/jobs/chain-99/{view}")
     await walk.ask("POST /v1/jobs/chain-99:rollback")
     await walk.ask("POST /v1/jobs", {"name": "moving", "every": "1s", "shell": "true"})
-    await walk.ask("POST /v1/plan?draft=1&replaces=moving", {"jobs": [table | {"name": "a", "schedule": "* * * * *"}]})
+    await walk.ask("POST /v1/plan?draft=1&replaces=moving", {"jobs": [table | {"name": "a", "every": "1s"}]})
     await walk.ask("POST /v1/jobs/moving:move", {"name": "moved"})
     await walk.ask("POST /v1/jobs/new:backfill", {"from": "2027-01-11T08:00:00Z", "to": "2027-01-15T07:00:00Z"})
     started = await walk.ask("POST /v1/hooks/hooked", {"data": "x" * 100_000})

@@ -17,6 +17,8 @@ from peercron.core.struct_rows import replace
 
 #: About the memory of a revision without its texts.
 ROW_BYTES: Final = 1_024
+#: The fields of a definition that can be long. Measuring all fields would delay a file that changes thousands of jobs.
+_long_fields: Final = attrgetter("task", "params", "checks", "description", "nodes", "order", "after", "where")
 
 
 def as_first_revision(state: ClusterState, job: Job, *, is_applied: bool) -> Job:
@@ -47,7 +49,7 @@ def forget_revisions(state: ClusterState, job_uid: str) -> None:
 
 def weight(revision: Revision) -> int:
     """Return what a revision counts against REVISIONS_KEPT_BYTES. A new field with an empty default adds nothing."""
-    return ROW_BYTES + _text_length(revision.definition)
+    return ROW_BYTES + _text_length(_long_fields(revision.definition))
 
 
 def _keep(state: ClusterState, job_uid: str, revision: Revision) -> None:
@@ -61,16 +63,24 @@ def _keep(state: ClusterState, job_uid: str, revision: Revision) -> None:
     state.revisions[job_uid] = kept
 
 
-def _text_length(value: Any) -> int:
-    """Return the total length of the texts in a value. Values of enums do not count, because all rows share them."""
-    kind: type = type(value)
-    if kind is str or kind is bytes:
-        return len(value)
-    parts = value if kind is tuple else _reader_of_fields(kind)(value)
-    return sum([_text_length(part) for part in parts if part])
+def _text_length(parts: tuple[Any, ...]) -> int:
+    """Return the total length of the texts in these values. Values of enums do not count: all rows share them."""
+    length = 0
+    for part in filter(None, parts):
+        kind: type = type(part)
+        if kind is str or kind is bytes:
+            length += len(part)
+        elif kind is tuple:
+            length += _text_length(part)
+        elif (read_fields := _reader_of_fields(kind)) is not None:
+            length += _text_length(read_fields(part))
+    return length
 
 
 @cache
-def _reader_of_fields(kind: type) -> Callable[[Any], tuple[Any, ...]]:
-    names = [field.name for field in fields(kind)] if is_dataclass(kind) else []
+def _reader_of_fields(kind: type) -> Callable[[Any], tuple[Any, ...]] | None:
+    """Return a function that gives the values of a row's fields, or None if this is not the class of a row."""
+    if not is_dataclass(kind):
+        return None
+    names = [field.name for field in fields(kind)]
     return attrgetter(*names) if len(names) > 1 else lambda row: tuple([getattr(row, name) for name in names])

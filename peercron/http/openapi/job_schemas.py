@@ -138,7 +138,7 @@ def _is_table(reference: str) -> bool:
 def _refinements() -> Iterator[tuple[str, Callable[[Schema], None]]]:
     yield from ((table.__name__, partial(_add_keys, table=table)) for table in table_types())
     yield from ((name, _of_job) for name in ("JobTable", "JobPut", "JobView"))
-    yield "JobPatch", _as_patch
+    yield from ((name, _as_patch) for name in ("JobPatch", "JobMove"))
     yield "ExpectResponseTable", _always_with_status
 
 
