@@ -1,6 +1,6 @@
 // Draws a mark for each host of a group, and the legend.
 
-import { h, memo, svg } from "../lib/dom.js";
+import { classes, h, memo, svg } from "../lib/dom.js";
 import { counted, numberText } from "../lib/text.js";
 import { chart, mark, measured, textWidth } from "../parts/charts.js";
 
@@ -8,7 +8,9 @@ import { chart, mark, measured, textWidth } from "../parts/charts.js";
 
 const SIZE = 13;
 const ROW_HEIGHT = 17;
-const [PITCH_MIN, PITCH_MAX] = [15, 20];
+const [PITCH_MIN, PITCH_MAX] = [14.5, 20];
+/** More hosts make the page scroll. It then reserves room for its scroll bar, or the grid would be drawn twice. */
+const MANY_HOSTS = 600;
 const LABEL_GAP = 8;
 /** A row has a multiple of one of these numbers of hosts, so that its label is a round number. */
 const ROUND_COUNTS = [10, 5, 1];
@@ -25,24 +27,25 @@ const symbol = (name, tone) => svg("use", { href: `#i-${name}`, class: tone, wid
 /** Lets the pointer hit a small shape anywhere in its cell. */
 const cell = () => svg("rect", { class: "cell", width: SIZE, height: SIZE });
 
-/** In the order of the legend. @type {Record<HostMark["shape"], () => import("../lib/dom.js").Child>} */
+/** In the order of the legend. @type {Record<HostMark["shape"], SVGElement[]>} */
 const SHAPES = {
-  done: () => square("ok pale", SIZE, 3),
-  running: () => [square("live soft", SIZE + 1, SIZE), square("live", 8, 4)],
-  full: () => square("live", SIZE, 3),
-  failed: () => [square("bad", SIZE, 3.5), svg("path", { class: "glyph", d: "M4 4l5 5m0-5l-5 5" })],
-  offline: () => [cell(), symbol("warn", "warn")],
-  waiting: () => [cell(), square("idle", 4, 2)],
-  paused: () => [cell(), symbol("pause", "idle")],
-  skipped: () => [cell(), symbol("skip", "idle")],
+  done: [square("ok pale", SIZE, 3)],
+  running: [square("live soft", SIZE + 1, SIZE), square("live", 8, 4)],
+  full: [square("live", SIZE, 3)],
+  failed: [square("bad", SIZE, 3.5), svg("path", { class: "glyph", d: "M4 4l5 5m0-5l-5 5" })],
+  offline: [cell(), symbol("warn", "warn")],
+  waiting: [cell(), square("idle", 4, 2)],
+  paused: [cell(), symbol("pause", "idle")],
+  skipped: [cell(), symbol("skip", "idle")],
 };
+/** @param {HostMark["shape"]} shape */
+const copyOf = (shape) => SHAPES[shape].map((element) => element.cloneNode());
 
 /** @param {string} group @param {HostMark[]} marks */
 export function hostGrid(group, marks) {
-  // The page is drawn with each status, and thousands of marks should only be made when they have changed.
-  const content = JSON.stringify(marks);
-  const drawAt = (/** @type {number} */ width) => memo("grid", `${width} ${content}`, () => grid(group, marks, width));
-  return h("div", { class: "body stack", key: `hosts of ${group}` }, measured("grid", drawAt), legend(marks));
+  const look = classes("body stack", marks.length > MANY_HOSTS && "many-hosts");
+  const drawing = measured("grid", (width) => grid(group, marks, width));
+  return h("div", { class: look, key: `hosts of ${group}` }, drawing, legend(marks));
 }
 
 /** @param {string} group @param {HostMark[]} marks @param {number} width */
@@ -57,22 +60,24 @@ function grid(group, marks, width) {
   const pitch = Math.min(PITCH_MAX, room / Math.max(1, columns - 1));
   const rows = Array.from({ length: Math.ceil(marks.length / columns) }, (_, index) => {
     const hosts = marks.slice(index * columns, (index + 1) * columns);
-    const y = 2 + index * ROW_HEIGHT;
-    const isBusy = hosts.some(({ label }) => label === "running");
-    return [
-      labelWidth > 0 && svg("text", { y: y + 10.5, class: isBusy ? "live tone" : null }, hosts[0].name),
-      hosts.map((host, column) => hostMark(host, labelWidth + column * pitch, y)),
-    ];
+    // The page is drawn with each status, and thousands of marks should only be made when they have changed.
+    const stamp = JSON.stringify([labelWidth, pitch, hosts]);
+    return memo(String(index), stamp, () => gridRow(hosts, { y: 2 + index * ROW_HEIGHT, labelWidth, pitch }));
   });
   const label = `${counted(marks.length, "host")} of group ${group}`;
   return chart({ width, height: rows.length * ROW_HEIGHT, label }, rows);
 }
 
-/** @param {HostMark} host @param {number} x @param {number} y */
-function hostMark({ name, shape, label, target, detail }, x, y) {
-  const drawn = mark([`${name}: ${label}`, detail].filter(Boolean).join(" · "), target, SHAPES[shape]());
-  drawn.setAttribute("transform", `translate(${x.toFixed(1)} ${y})`);
-  return drawn;
+/** @param {HostMark[]} hosts @param {{y: number, labelWidth: number, pitch: number}} place */
+function gridRow(hosts, { y, labelWidth, pitch }) {
+  const isBusy = hosts.some(({ label }) => label === "running");
+  const marks = hosts.map(({ name, shape, label, target, detail }, column) => {
+    const drawn = mark(`${name}: ${label}${detail ? ` · ${detail}` : ""}`, target, copyOf(shape));
+    drawn.setAttribute("transform", `translate(${(labelWidth + column * pitch).toFixed(1)} ${y})`);
+    return drawn;
+  });
+  const rowLabel = labelWidth > 0 && svg("text", { y: y + 10.5, class: isBusy ? "live tone" : null }, hosts[0].name);
+  return svg("g", {}, rowLabel, marks);
 }
 
 /** @param {HostMark[]} marks */
@@ -84,7 +89,7 @@ function legend(marks) {
     h(
       "span",
       {},
-      svg("svg", { class: "chart", viewBox: `0 0 ${SIZE} ${SIZE}`, "aria-hidden": true }, SHAPES[shape]()),
+      svg("svg", { class: "chart", viewBox: `0 0 ${SIZE} ${SIZE}`, "aria-hidden": true }, copyOf(shape)),
       h("b", {}, numberText(length)),
       ` ${label}`,
     ),
