@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Final
+from typing import Final, cast
 
 from peercron.api.hosts import GroupOverview, HostsOverview, RunOnHosts
 from peercron.core.cluster_state import ClusterState
@@ -35,7 +35,7 @@ async def hosts_overview(state: ClusterState, listed: Collection[str], now_ms: i
     summary = worker_summary(state)
     groups: list[GroupOverview] = []
     async for counts in iterate_cooperatively(summary["groups"]):
-        groups.append({**counts})
+        groups.append(cast("GroupOverview", counts))
         if counts["name"] in last_runs:
             groups[-1]["last_run"] = last_runs[counts["name"]]
         if counts["name"] in listed:

@@ -154,9 +154,11 @@ async def stops_the_rolling_run(page, scene):
     await page.says(".rolling", "Rolled over web")
     assert scene.newest_run(jobs.ROLLING)["state"] == "cancelled"
     assert await layout_faults(page) == []
+    link = "document.querySelector('.rolling footer a').hash"
+    stopped = await page.look(link)
     await page.click(".rolling button", "Run again…")
     await confirm(page, "Run again")
-    await page.says(".rolling", "Rolls over web")
+    await page.wait(f"{link} !== {stopped!r}")
 
 
 async def shows_findings_and_events(page):
@@ -172,7 +174,7 @@ async def shows_findings_and_events(page):
 async def offers_a_reader_no_action(page, scene):
     await sign_in(page, scene.zone, TOKENS["viewer"][0])
     await page.open("about:blank")
-    for tab, text in (("", "Failure budget"), ("hosts", "web-001"), ("details", "Round trip")):
+    for tab, text in (("", "Open the run"), ("hosts", "web-001"), ("details", "Round trip")):
         await page.open(f"{scene.url}/#/cluster?tab={tab}")
         await page.says("main", text)
         assert await texts(page, "main [data-scope]:not([data-scope=read]), tbody [aria-haspopup]") == []
