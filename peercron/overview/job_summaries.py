@@ -36,7 +36,7 @@ def summary_of(state: ClusterState, job: Job, now_ms: int, unwell: Unwell, slots
     """Return the summary of a job. `slots`: how many slots it lists with their durations."""
     definition, live, last = job.definition, live_runs(state, job.uid), last_entry(state, job.uid)
     running = [run for run in live if run.state is RunState.RUNNING]
-    summary: api.JobSummary = {  # type: ignore[typeddict-item]  # mypy wants the optional keys in a ** item
+    summary: api.JobSummary = {
         "uid": job.uid,
         "key": job.key,
         "mode": definition.mode.value,
@@ -45,7 +45,7 @@ def summary_of(state: ClusterState, job: Job, now_ms: int, unwell: Unwell, slots
         **_settings(job),
         "condition": conditions_of(state, job, unwell)[0].value,
         "paused": job.paused,
-        **pause_view(job),
+        **pause_view(job),  # type: ignore[typeddict-item]  # mypy wants the optional keys in a ** item
         "next": instant(next_slot_of(state, job, now_ms)),
         "running": len(running),
         "queued": len(live) - len(running),
