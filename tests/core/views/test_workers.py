@@ -63,7 +63,7 @@ def test_a_run_of_2000_shards_has_counts_and_failures_by_error_line(patched):
     assert summary["states"] == {"succeeded": 1955, "failed": 42, "lost": 2}
     assert [(each["reason"], each["error"], each["nodes"][0]) for each in summary["failures"][:2]] == [
         ("exit code 100", LOCKED, "web-0001"),
-        ("exit code 1", "<node>: disk \x1b[31mfull", "web-0007"),
+        ("exit code 1", "<node>: disk full", "web-0007"),
     ]
     assert sum(each["count"] for each in summary["failures"]) == 44
     assert ("lost", "the node is offline", 2) in [(e["state"], e["reason"], e["count"]) for e in summary["failures"]]
