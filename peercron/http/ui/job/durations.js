@@ -23,8 +23,8 @@ const PERIODS = [
 ];
 const [HEIGHT, TOP, BASE] = [148, 16, 128];
 const [BAR_MAX, ICON, TICK_PITCH] = [14, 12, 80];
-/** With more ticks, those of a week would be times without a day. */
-const TICKS_MAX = 8;
+/** With fewer ticks a week could have none, and with more they would be times without a day. */
+const [TICKS_MIN, TICKS_MAX] = [4, 8];
 /** The durations are read again after a run has ended, but at most once in this time. */
 const SPACING_MS = 5000;
 
@@ -121,7 +121,8 @@ function barChart(job, { since, until, step_ms, bars }, revisions, width) {
     svg("line", { x1: left, x2: width, y1: y(tick), y2: y(tick) }),
     svg("text", { x: left - 7, y: y(tick) + 4, "text-anchor": "end" }, tick ? duration(tick) : "0"),
   ]);
-  const times = timeTicks(from, to, Math.min(TICKS_MAX, Math.floor((width - left) / TICK_PITCH)))
+  const tickCount = Math.max(TICKS_MIN, Math.min(TICKS_MAX, Math.floor((width - left) / TICK_PITCH)));
+  const times = timeTicks(from, to, tickCount)
     .filter(({ at, label }) => x(at) + textWidth(label) / 2 < width - textWidth("now") - 6)
     .map(({ at, label }) => svg("text", { x: x(at), y: HEIGHT - 3, "text-anchor": "middle" }, label));
   const shapes = bars.map((bar, index) => {
