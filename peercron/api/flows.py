@@ -90,6 +90,56 @@ class FlowList(TypedDict):
     next: NotRequired[str]
 
 
+class FlowOfSlot(TypedDict):
+    """A flow and its slot."""
+
+    id: str
+    scheduled_for: Instant
+
+
+class ComparedFlow(FlowOfSlot):
+    """The outcome of a flow and of its steps.
+
+    steps: the state of each step, by its job
+    slow: the steps that took more than a minute, and more than twice as long as usual
+    """
+
+    state: ValueOf[FlowState]
+    duration_ms: Count | None
+    steps: dict[str, ValueOf[StepState]]
+    slow: list[Key]
+
+
+class UsualStep(TypedDict):
+    """What is usual for a step. A median is null if the step has succeeded fewer than five times.
+
+    start_ms: median time from the start of the flow to the start of the step
+    took_ms: median duration
+    same_error: if the step has failed: the newest earlier flow in which it failed with the same error line
+    """
+
+    start_ms: Count | None
+    took_ms: Count | None
+    same_error: NotRequired[FlowOfSlot]
+
+
+class FlowComparison(TypedDict):
+    """A flow among the other flows of its job.
+
+    flows: up to 12 flows in the order of their slots, with this one among them
+    earlier: id of the flow before this one; null: the cluster keeps none
+    later: id of the flow after this one
+    usual_ms: median duration of the flows that succeeded; null: there are fewer than five
+    steps: by the job of each step
+    """
+
+    flows: list[ComparedFlow]
+    earlier: str | None
+    later: str | None
+    usual_ms: Count | None
+    steps: dict[str, UsualStep]
+
+
 class FlowRetryBody(JsonObject):
     """Which steps run again. Without `from`: the steps that did not succeed, and all steps after them.
 
@@ -119,6 +169,7 @@ class FlowsQuery(Query):
     job: only flows in which this job takes part: its name in namespace default, or namespace/name
     state: only flows in these states, separated by commas
     since: only flows that were live at this instant or later
+    newest: of the flows that begin with one job, only the newest
     limit: maximum number of flows
     """
 
@@ -127,6 +178,7 @@ class FlowsQuery(Query):
     limit: Limit = 100
     state: Annotated[str, Meta(examples=["failed,cancelled"])] = ""
     since: QueryInstant | None = None
+    newest: bool = False
 
 
 #: The response to a change of a flow. It is a FlowId if the flow was dropped because its job had been deleted.
@@ -136,6 +188,9 @@ _ID: Final = {"id": text("id of a flow; its slash may be sent as / or as %2F", m
 
 LIST: Final = Endpoint[FlowsQuery, FlowList]("listFlows", "GET", "/v1/flows", Scope.READ, reads=Reads.BLOCKING)
 GET: Final = Endpoint[NoQuery, FlowView]("getFlow", "GET", _FLOW, Scope.READ, reads=Reads.BLOCKING, path_parameters=_ID)
+COMPARE: Final = Endpoint[NoQuery, FlowComparison](
+    "compareFlow", "GET", f"{_FLOW}:compare", Scope.READ, reads=Reads.ONCE, path_parameters=_ID
+)
 RETRY: Final = Endpoint[FlowRetryBody, RetriedSteps | ChangedFlow](
     "retryFlow",
     "POST",

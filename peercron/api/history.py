@@ -10,13 +10,25 @@ from peercron.api.field_types import Count, Instant, Key, Query, ValueOf, parsed
 from peercron.api.jobs import JOB
 from peercron.api.parameters import OF_JOB, After, Limit, OnlyJob, QueryInstant, instant_ms
 from peercron.api.runs import States
-from peercron.core.model.runs import RunState
+from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope
 from peercron.units import parse_duration_ms
 
 #: Maximum number of rows in a page of the history that another node copies.
 ROWS_PER_COPY_MAX: Final = 2_000
 TEXT_LENGTH_MAX: Final = 500
+
+
+class Span(TypedDict):
+    """When and where one attempt ran.
+
+    finished_at: null: it has not ended
+    """
+
+    node: str
+    state: ValueOf[AttemptState]
+    started_at: Instant
+    finished_at: Instant | None
 
 
 class EndedRun(TypedDict):
@@ -35,6 +47,8 @@ class EndedRun(TypedDict):
     cpu_ms: CPU time of all its processes; null: not measured
     peak_bytes: memory of its largest process; null: not measured
     revision_number: number of the job's revision with which the run began; missing: not known, or it has not begun
+    spans: with ?spans=1, for a run with several attempts on at most 32 nodes: each attempt that started; missing if the
+        cluster no longer keeps the attempts
     """
 
     id: str
@@ -57,6 +71,7 @@ class EndedRun(TypedDict):
     cpu_ms: Count | None
     peak_bytes: Count | None
     revision_number: NotRequired[Count]
+    spans: NotRequired[list[Span]]
 
 
 _From = TypedDict("_From", {"from": Instant | None})
@@ -318,6 +333,7 @@ class HistoryQuery(Query):
 
     node: only runs with an attempt on this member or worker; a run on more than 32 workers counts for all workers of
         their groups
+    spans: also return when and where each attempt ran
     """
 
     state: States = ""
@@ -327,6 +343,7 @@ class HistoryQuery(Query):
     since: Since = SINCE
     until: QueryInstant | None = None
     node: Annotated[str, Meta(examples=["n1"])] = ""
+    spans: bool = False
 
 
 class CopyQuery(Query):

@@ -47,7 +47,7 @@ ROUTES_BY_SCOPE = {
         | GET /v1/queues/{namespace}/{name}/items/{id}/result
         | GET /v1/queues/{namespace}/{name}/items/{id} | GET /v1/runs | GET /v1/runs/{id} | GET /v1/runs/{id}/log
         | GET /v1/runs/{id}/log/lines | GET /v1/runs/{id}/log/matches
-        | GET /v1/runs/{id}/payload | GET /v1/flows | GET /v1/flows/{id}
+        | GET /v1/runs/{id}/payload | GET /v1/flows | GET /v1/flows/{id} | GET /v1/flows/{id}:compare
         | GET /v1/alerts | GET /v1/channels | GET /v1/workers | GET /v1/workers/{name} | GET /v1/runs/{id}/shards
         | GET /v1/overview/hosts | GET /v1/runs/{id}/hosts
         | GET /v1/overview | GET /v1/overview/jobs | GET /v1/overview/slots
@@ -113,7 +113,9 @@ def with_token(token: str) -> dict[str, Any]:
 async def ask(site: Site, route: str, **more: Any) -> Answer:
     """Send a request to a route, with a value for each path parameter."""
     method, path = route.split()
-    path = re.sub(r"\{\w+\}", "1", path.replace("{file}", "main.js")) + ("?follow=0" if path == "/v1/events" else "")
+    path = re.sub(r"\{\w+\}", "1", path.replace("{folder}/{file}", "lib/dom.js").replace("{file}", "main.js")) + (
+        "?follow=0" if path == "/v1/events" else ""
+    )
     return await site.ask(method, path, **more)
 
 

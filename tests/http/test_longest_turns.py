@@ -157,6 +157,7 @@ async def use_flows(walk: Walk) -> None:
         await walk.ask(f"POST /v1/flows/{flow['id']}:retry", {"dry_run": True})
         await walk.ask(f"POST /v1/flows/{flow['id']}:retry", {})
         await walk.ask(f"GET /v1/flows/{flow['id']}")
+        await walk.ask(f"GET /v1/flows/{flow['id']}:compare")
         await walk.ask(f"POST /v1/flows/{flow['id']}:cancel")
 
 

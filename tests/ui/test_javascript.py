@@ -2,6 +2,7 @@
 
 import pytest
 
+from peercron.http.routes.dashboard import without_comments
 from tests.ui import javascript
 
 pytestmark = pytest.mark.skipif(javascript.NPM is None, reason="no npm: the dashboard's scripts are not checked")
@@ -17,6 +18,13 @@ def test_the_type_checker_finds_nothing():
 
 def test_the_unit_tests_pass():
     assert javascript.run_unit_tests() == ""
+
+
+def test_each_script_is_sent_as_the_same_program():
+    scripts = {str(path): path.read_bytes() for path in javascript.DASHBOARD.rglob("*.js")}
+    scripts["changed"] = b"const text = `two\n  lines`;"
+    pairs = {name: (script.decode(), without_comments(script).decode()) for name, script in scripts.items()}
+    assert javascript.tokens_differ(pairs) == ["changed"]
 
 
 @pytest.mark.slow

@@ -28,8 +28,8 @@ SECURITY_POLICY: Final = "; ".join(
     ]
 )
 
-#: A comment that has its lines for itself, or the indentation of a line.
-_COMMENT_OR_INDENTATION: Final = re.compile(rb"^ *(?://.*|/\*(?:[^*]|\*(?!/))*\*/)$|^ +", re.MULTILINE)
+#: A comment that has its lines for itself, the indentation of a line, or a type within a line.
+_COMMENT_OR_INDENTATION: Final = re.compile(rb"(?m)^ *(?://.*|/\*(?:[^*]|\*(?!/))*\*/)$|^ +|/\*\* @type .*?\*/ ")
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,14 +61,15 @@ DASHBOARD_FILES: web.AppKey[DashboardFiles] = web.AppKey("dashboard_files", Dash
 
 
 def without_comments(script: bytes) -> bytes:
-    """Return a script or a style sheet as it is sent, so that comments and types cost no transfer.
+    r"""Return a script or a style sheet as it is sent, so that comments, types and formatting cost no transfer.
 
-    Each line keeps its number. No text in a script may span several lines.
+    No text in a script may span several lines.
 
-    >>> without_comments(b'/**\\n * Why.\\n */\\nif (a)\\n  b("//"); // stays')
-    b'\\n\\n\\nif (a)\\nb("//"); // stays'
+    >>> without_comments(b'/**\n * Why.\n */\nif (a) {\n  b(); // stays,\n\n  c();\n}\n')
+    b'if (a) {b(); // stays,\nc();}\n'
     """
-    return _COMMENT_OR_INDENTATION.sub(lambda found: b"\n" * found[0].count(b"\n"), script)
+    lines = filter(None, _COMMENT_OR_INDENTATION.sub(b"", script).splitlines())
+    return b"".join(line if line[-1] in b",;([{" and b"//" not in line else line + b"\n" for line in lines)
 
 
 def _read_files() -> dict[str, DashboardFile]:

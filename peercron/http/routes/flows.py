@@ -33,7 +33,8 @@ from peercron.http.request_parameters import (
     with_namespace,
 )
 from peercron.http.response import encoded_list
-from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
+from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.overview.flow_comparison import compare, view_of
 
 _PLACE = re.compile(r"([0-9]{1,15})~(.{1,99})")
 
@@ -48,7 +49,8 @@ async def list_flows(request: web.Request, query: api.FlowsQuery) -> api.FlowLis
     state, limit, after = node_of(request).state, query.limit, _read_place(query.after)
     states, job = _read_states(query.state), "" if query.job is None else with_namespace(query.job)
     uids = _uids_of(state, job) if job else list(state.live_flows.keys() | state.ended_flows.keys())
-    places = merge(*await list_cooperatively(places_of_flows(state, uid) for uid in uids), reverse=True)
+    of_each_job = slice(1 if query.newest else None)
+    places = merge(*await list_cooperatively(places_of_flows(state, uid)[of_each_job] for uid in uids), reverse=True)
     later = (place for place in places if after is None or place < after)
     chosen = _choose(state, later, job, instant_ms(query.since), states, limit + 1)
     flows = [row for row in await list_cooperatively(chosen) if row is not None]
@@ -123,12 +125,13 @@ def _is_wanted(known: KnownFlow, job: str, since_ms: int) -> bool:
 async def get_flow(request: web.Request, _: NoQuery) -> api.FlowView:
     """Read a flow with its steps. Each step comes after the steps that it waits for."""
     state = node_of(request).state
-    return await _view(state, _find(state, request.match_info["id"]))
+    return await view_of(state, _find(state, request.match_info["id"]))
 
 
-async def _view(state: ClusterState, known: KnownFlow) -> api.FlowView:
-    (view,) = [each async for each in iterate_cooperatively(flow_view_in_parts(state, known)) if each is not None]
-    return view
+@serves(api.COMPARE)
+async def compare_flow(request: web.Request, _: NoQuery) -> api.FlowComparison:
+    """Compare a flow with the others of its job: when each step usually runs, slow steps, and repeated errors."""
+    return await compare(node_of(request), _find(await fresh_state(request), request.match_info["id"]))
 
 
 def _find(state: ClusterState, flow_id: str) -> KnownFlow:
@@ -175,4 +178,4 @@ async def _response_after(request: web.Request, flow_id: str) -> Reply[api.Chang
     """
     state = node_of(request).state
     known = find_flow(state, flow_id)
-    return Reply(api.FlowId(id=flow_id) if known is None else await _view(state, known), status=202)
+    return Reply(api.FlowId(id=flow_id) if known is None else await view_of(state, known), status=202)

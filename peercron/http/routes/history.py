@@ -18,7 +18,7 @@ from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import LIVE_RUN_STATES, RunState
 from peercron.core.queries.history_rows import marks_of_node, row_of_run
 from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.runs import attempts_of
+from peercron.core.queries.runs import attempts_of, find_run
 from peercron.core.views.history import history_view
 from peercron.core.views.json_rows import instant
 from peercron.errors import Refused
@@ -74,7 +74,8 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
         return page, missing(connection, history, window), happened
 
     page, lacking, happened = await history.ask(question)
-    rows = await encoded_list(history_view(row, now) for row in (*live, *page.rows))
+    views = (history_view(row, now) for row in (*live, *page.rows))
+    rows = await encoded_list((_with_spans(state, view) for view in views) if query.spans else views)
     events: list[api.IncidentView] = [
         {"at": instant(each.at_ms), "kind": each.kind, "what": each.what, "name": each.name} for each in happened
     ]
@@ -82,6 +83,22 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
     if page.next is not None:
         answer["next"] = _place_text(page.next)
     return answer
+
+
+def _with_spans(state: ClusterState, view: api.EndedRun) -> api.EndedRun:
+    run = find_run(state, view["id"]) if view["attempts"] > 1 and not view.get("more_nodes") else None
+    if run is not None:
+        view["spans"] = [
+            {
+                "node": name_of(state, attempt.member),
+                "state": attempt.state.value,
+                "started_at": instant(attempt.started_ms),
+                "finished_at": instant(attempt.finished_ms or None),
+            }
+            for attempt in attempts_of(state, run)
+            if attempt.started_ms
+        ]
+    return view
 
 
 @serves_response(api.COPY)

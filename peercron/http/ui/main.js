@@ -1,10 +1,9 @@
 // Starts the page: opens the view for the address, and draws it with the parts that all views share.
 
-import { address, href } from "./lib/address.js";
+import { address, href, rememberScrolling, restoreScrolling } from "./lib/address.js";
 import { Problem } from "./lib/api.js";
 import { byId, draw, h } from "./lib/dom.js";
 import { live } from "./lib/live.js";
-import { rememberScrolling, restoreScrolling } from "./lib/scrolling.js";
 import { applyTheme } from "./lib/theme.js";
 import { alarms } from "./parts/alarms.js";
 import { linkButton } from "./parts/buttons.js";

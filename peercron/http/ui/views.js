@@ -17,7 +17,12 @@ export const VIEWS = {
   edit: { place: "jobs", load: async () => (await import("./editor/view.js")).editView },
   clone: { place: "jobs", load: async () => (await import("./editor/view.js")).cloneView },
   // Flows
+  flows: { place: "flows", load: async () => (await import("./flow/list.js")).flowsView },
+  flow: { place: "flows", load: async () => (await import("./flow/view.js")).flowView },
   // Lists of runs
+  runs: { place: "runs", load: async () => (await import("./runs/list.js")).runsView },
+  timeline: { place: "runs", load: async () => (await import("./runs/timeline.js")).timelineView },
+  logs: { place: "runs", load: async () => (await import("./runs/logs.js")).logsView },
   // One run
   run: { place: "runs", load: async () => (await import("./run/view.js")).runView },
   // Cluster

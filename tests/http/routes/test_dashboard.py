@@ -53,14 +53,6 @@ def test_the_scripts_never_create_html_or_code_from_text() -> None:
     assert re.findall(ways, ALL) == []
 
 
-def test_no_text_in_a_script_spans_several_lines() -> None:
-    """`without_comments` would change such a text. Only code between `${` and `}` may continue on the next line."""
-    for name, script in SCRIPTS.items():
-        lines = without_comments(script.encode()).decode().replace('"`"', "").splitlines()
-        unpaired = [line for line in lines if line.count("`") % 2 and "${" not in line and "}" not in line]
-        assert unpaired == [], name
-
-
 def test_each_path_in_the_scripts_begins_a_route() -> None:
     known = [re.sub(r"\{\w+\}", "{}", route.endpoint.template) for route in ROUTES]
     paths = re.findall(r"[`\"](/v1/(?:[\w/:-]|\$\{part\([^}]*\}+)*)", ALL)

@@ -170,3 +170,30 @@ async def test_a_flow_that_does_not_exist_is_not_found(site: Site) -> None:
     assert (await site.get("/v1/flows/x%2F1")).status == 404
     assert (await site.ask("POST", "/v1/flows/x%2F1:retry")).status == 404
     assert (await site.ask("POST", "/v1/flows/x%2F1:retry", {"dry_run": True})).status == 404
+
+
+async def night_of(site: Site, error: str) -> None:
+    """Run a flow in which clean_a fails if there is an error line."""
+    await site.ask("POST", "/v1/jobs/extract:run")
+    for name in ("extract", "clean_b", "clean_a", *["load"] * (not error)):
+        (run,) = (await site.get(f"/v1/runs?job={name}&state=running")).json["runs"]
+        await site.node.start_attempt(run["id"])
+        tail = error if name == "clean_a" else ""
+        await site.node.finish_attempt(run["id"], tail, exit_code=int(bool(tail)))
+        await place(site)
+
+
+async def test_a_flow_is_compared_with_the_others_of_its_job(site: Site) -> None:
+    await put_night(site)
+    for error in ["disk full", "refused", *[""] * 11, "disk full"]:
+        await night_of(site, error)
+    flows = (await site.get("/v1/flows")).json["flows"]
+    assert (await site.get("/v1/flows?newest=1")).json["flows"] == flows[:1]
+    newest, oldest = [(await site.get(url_of(flow, ":compare"))).json for flow in (flows[0], flows[-1])]
+    assert [each["id"] for each in newest["flows"]] == [flow["id"] for flow in flows[11::-1]]
+    assert (newest["earlier"], newest["later"]) == (flows[1]["id"], None)
+    assert newest["flows"][-1]["steps"]["default/load"] == "skipped"
+    assert newest["steps"]["default/clean_a"]["same_error"]["id"] == flows[-1]["id"]  # not the nearer "refused"
+    assert newest["steps"]["default/clean_a"]["took_ms"] is not None
+    assert (len(oldest["flows"]), oldest["earlier"], oldest["usual_ms"]) == (2, None, None)
+    assert (await site.get("/v1/flows/ff%2F1:compare")).status == 404

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from peercron.core.commands.runs import PlaceRun
 from peercron.core.views.json_rows import instant
 from peercron.history.history_file import Gap
 from tests.history.rows import MONDAY, row
@@ -102,3 +103,18 @@ async def test_a_run_that_the_cluster_has_forgotten_can_be_read(site: Site) -> N
 )
 async def test_a_period_begins_within_the_years_that_can_be_shown(site, path, since, shown):
     assert (await site.get(f"{path}?since={since}")).json["since"] == shown
+
+
+async def test_spans_say_when_and_where_each_attempt_ran(site: Site) -> None:
+    await site.put_job(retry={"max": 1, "base": "0s"})
+    run_id = (await site.ask("POST", "/v1/jobs/hello:run")).json["id"]
+    await site.node.start_attempt(run_id)
+    await site.node.finish_attempt(run_id, exit_code=1)
+    await site.node.do(PlaceRun(run_id))
+    await site.node.start_attempt(run_id)
+    [run] = (await history(site, "?spans=1"))["runs"]
+    assert [(span["node"], span["state"], span["finished_at"]) for span in run["spans"]] == [
+        ("n1", "failed", instant(NOW_MS)),
+        ("n1", "started", None),
+    ]
+    assert "spans" not in (await history(site))["runs"][0]

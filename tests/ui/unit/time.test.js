@@ -8,6 +8,7 @@ import {
   exactMoment,
   fieldValue,
   HOUR,
+  inNotation,
   MINUTE,
   moment,
   relative,
@@ -95,4 +96,16 @@ test("ticks are round and reach the largest value", () => {
   assert.equal(labels(from - 7 * DAY, from, 4), "10 Dec 12 Dec 14 Dec");
   const shortNight = Date.parse("2026-03-29T00:00:00+01:00");
   assert.equal(labels(shortNight, shortNight + 12 * HOUR, 4), "00:00 03:00 06:00 09:00 12:00");
+});
+
+test("a sentence of the node gets the same notation, but what it quotes does not", () => {
+  const expected = {
+    "starts 9m45s827ms after its slot (jitter)": "starts 9 min 46 s after its slot (jitter)",
+    "paused until 2026-12-16T05:00:00.000Z": "paused until Wed 06:00",
+    "waits since 2026-12-15 05:00:00 UTC, for 2h": "waits since 06:00, for 2 h",
+    "timed out after 15m: no row for 5m at 2026-12-15T05:00:00Z":
+      "timed out after 15 min: no row for 5m at 2026-12-15T05:00:00Z",
+    "waits for every-5m and 5min": "waits for every-5m and 5min",
+  };
+  for (const [sentence, text] of Object.entries(expected)) assert.equal(inNotation(sentence, from), text);
 });

@@ -2,10 +2,9 @@
 
 import { href } from "../lib/address.js";
 import { part, write } from "../lib/api.js";
-import { now } from "../lib/clock.js";
 import { h } from "../lib/dom.js";
 import { counted, names, short } from "../lib/text.js";
-import { DAY, fieldValue, moment } from "../lib/time.js";
+import { DAY, fieldValue, moment, now } from "../lib/time.js";
 import { affected, ask } from "../parts/dialog.js";
 import { checkbox, field, input } from "../parts/fields.js";
 import { nameLink } from "../parts/status.js";

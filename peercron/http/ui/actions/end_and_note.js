@@ -1,10 +1,9 @@
 // The fields of a pause and of a silence: until when, and why.
 
 import { Problem } from "../lib/api.js";
-import { now } from "../lib/clock.js";
 import { h } from "../lib/dom.js";
 import { quoted } from "../lib/text.js";
-import { fieldValue, HOUR, SECOND } from "../lib/time.js";
+import { fieldValue, HOUR, now, SECOND } from "../lib/time.js";
 import { field, input, select, withValue } from "../parts/fields.js";
 
 /** @typedef {import("../parts/dialog.js").Values} Values */

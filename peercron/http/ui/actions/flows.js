@@ -1,10 +1,10 @@
 // Repeats steps of a flow, and cancels a flow. Both need the scope "run", and return whether the action was done.
 
 import { href } from "../lib/address.js";
-import { part, write } from "../lib/api.js";
+import { part, read, write } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { counted, names, quoted, short, splitKey } from "../lib/text.js";
-import { moment } from "../lib/time.js";
+import { moment, roughDuration } from "../lib/time.js";
 import { affected, ask } from "../parts/dialog.js";
 import { lookOf, nameLink } from "../parts/status.js";
 import { readForDialog } from "./jobs.js";
@@ -44,8 +44,13 @@ export async function retryFlow(id, from = "") {
         ? ` The other ${kept.length === 1 ? "one keeps its result" : `${kept.length} keep their results`}.`
         : "";
       const steps = flow.steps.filter(({ job }) => again.includes(job));
+      const usual = await usualLength(path, again);
       return {
-        content: [h("p", { class: "muted" }, runs, keep), listed(flow, steps)],
+        content: [
+          h("p", { class: "muted" }, runs, keep),
+          listed(flow, steps),
+          usual && h("p", { class: "muted" }, usual),
+        ],
         verb: `Retry ${counted(again.length, "step")}`,
       };
     },
@@ -54,6 +59,19 @@ export async function retryFlow(id, from = "") {
       return ["The flow ", nameLink(flow.job, href("flow", id)), " runs again"];
     },
   });
+}
+
+/** Return how long these steps usually take, or "" if that is not known. @param {string} path @param {string[]} jobs */
+async function usualLength(path, jobs) {
+  /** @type {Api.FlowComparison | null} */
+  const comparison = await read(`${path}:compare`).catch(() => null);
+  const usual = jobs.map((job) => comparison?.steps[job]);
+  const starts = usual.map((step) => step?.start_ms ?? Number.NaN);
+  const length =
+    Math.max(...usual.map((step, index) => starts[index] + (step?.took_ms ?? Number.NaN))) - Math.min(...starts);
+  return length > 0
+    ? `${jobs.length === 1 ? "This step usually takes" : "These steps usually take"} ${roughDuration(length)}.`
+    : "";
 }
 
 /** @param {Api.FlowView} flow */

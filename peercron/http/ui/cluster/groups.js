@@ -8,9 +8,8 @@ import { segments } from "../parts/buttons.js";
 import { card } from "../parts/layout.js";
 import { empty } from "../parts/states.js";
 import { icon, muted, time } from "../parts/status.js";
-import { addHostsButton } from "./add_hosts.js";
-import { hostGrid } from "./host_grid.js";
-import { byLoad, byOutcome, byVersion } from "./host_marks.js";
+import { addHostsButton } from "./cluster_actions.js";
+import { byLoad, byOutcome, byVersion, hostGrid } from "./host_grid.js";
 
 /** The value of the param `open` that closes all groups. No group can have this name. */
 const NONE = "-";

@@ -12,7 +12,7 @@ import { menuButton } from "../parts/menu.js";
 import { empty } from "../parts/states.js";
 import { dotted, stateIcon, time } from "../parts/status.js";
 import { pager, table } from "../parts/table.js";
-import { addHostsButton } from "./add_hosts.js";
+import { addHostsButton } from "./cluster_actions.js";
 import { removeOfflineAction, workerActions } from "./host_actions.js";
 import { runningText } from "./members.js";
 

@@ -1,10 +1,9 @@
 // The card with the members.
 
-import { now } from "../lib/clock.js";
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { capitalized, counted, sizeText } from "../lib/text.js";
-import { DAY, exactMoment, roughDuration, toMs } from "../lib/time.js";
+import { DAY, exactMoment, now, roughDuration, toMs } from "../lib/time.js";
 import { isWell } from "../parts/alarms.js";
 import { button } from "../parts/buttons.js";
 import { meter } from "../parts/charts.js";

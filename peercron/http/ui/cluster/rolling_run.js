@@ -2,10 +2,9 @@
 
 import { cancelRun, runAgain } from "../actions/runs.js";
 import { href, hrefWith } from "../lib/address.js";
-import { now } from "../lib/clock.js";
 import { h, svg } from "../lib/dom.js";
 import { capitalized, counted, numberText } from "../lib/text.js";
-import { toMs } from "../lib/time.js";
+import { now, toMs } from "../lib/time.js";
 import { button, linkButton } from "../parts/buttons.js";
 import { measured } from "../parts/charts.js";
 import { card } from "../parts/layout.js";

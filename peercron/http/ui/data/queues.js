@@ -4,6 +4,7 @@ import { href } from "../lib/address.js";
 import { exactJson, part, read, readText, write } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { capitalized, counted, names, numberText, short, splitKey } from "../lib/text.js";
+import { inNotation } from "../lib/time.js";
 import { button, linkButton } from "../parts/buttons.js";
 import { affected, ask } from "../parts/dialog.js";
 import { field, textarea } from "../parts/fields.js";
@@ -34,7 +35,7 @@ const QUEUE_COLUMNS = [
     "num",
   ],
   ["Oldest", ({ oldest_at }) => time(oldest_at), "num"],
-  ["Hidden for", ({ visibility }) => visibility.replace(/(\d)([a-z]+)/g, "$1 $2 ").replace(/ m /, " min "), "num"],
+  ["Hidden for", ({ visibility }) => inNotation(` ${visibility}`), "num"],
 ];
 
 /** @type {import("../parts/table.js").Column<Api.PeekedItem>[]} */

@@ -1,11 +1,10 @@
 // The cards about what has run, what is running, and what runs next.
 
 import { href } from "../lib/address.js";
-import { now } from "../lib/clock.js";
 import { classes, h, svg } from "../lib/dom.js";
 import { counted, numberText } from "../lib/text.js";
 import { numberTicks, timeTicks } from "../lib/ticks.js";
-import { duration, moment, roughDuration, SECOND, timeOfDay, toMs } from "../lib/time.js";
+import { duration, moment, now, roughDuration, SECOND, timeOfDay, toMs } from "../lib/time.js";
 import { chart, mark, measured, meter, textWidth } from "../parts/charts.js";
 import { card } from "../parts/layout.js";
 import { empty, loaded } from "../parts/states.js";

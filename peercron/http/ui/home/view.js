@@ -3,11 +3,10 @@
 import { readForDialog } from "../actions/jobs.js";
 import { address, href, hrefWith, param } from "../lib/address.js";
 import { orProblem, query, read } from "../lib/api.js";
-import { now } from "../lib/clock.js";
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { counted, numberText } from "../lib/text.js";
-import { DAY, HOUR, MINUTE, SECOND } from "../lib/time.js";
+import { DAY, HOUR, MINUTE, now, SECOND } from "../lib/time.js";
 import { health } from "../parts/alarms.js";
 import { linkButton, segments } from "../parts/buttons.js";
 import { head, page } from "../parts/layout.js";

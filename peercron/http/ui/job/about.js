@@ -3,6 +3,7 @@
 import { backfill } from "../actions/backfill.js";
 import { deleteJobs, pauseJobs, resumeJobs, runJob } from "../actions/jobs.js";
 import { endSilence, silence } from "../actions/silence.js";
+import { schedule } from "../jobs/row.js";
 import { go, href } from "../lib/address.js";
 import { h } from "../lib/dom.js";
 import { capitalized, counted, short, splitKey } from "../lib/text.js";
@@ -21,7 +22,7 @@ import { copy } from "../parts/transfer.js";
 /** @param {Api.JobView} job @param {Api.JobSummary | undefined} summary @param {string} command */
 export function header(job, summary, command) {
   const { namespace, name } = splitKey(job.key);
-  const trigger = job.in_words ?? (job.after && `after ${job.after.join(", ")}`);
+  const trigger = job.after ? `After ${job.after.join(", ")}` : summary && schedule(summary);
   return head({
     title: name,
     crumbs: [
@@ -31,7 +32,7 @@ export function header(job, summary, command) {
     beside: summary && badge(summary.condition),
     meta: [
       job.description && h("span", {}, job.description),
-      trigger && h("span", {}, icon(job.after ? "flows" : "jobs"), capitalized(trigger)),
+      trigger && h("span", {}, icon(job.after ? "flows" : "jobs"), h("span", {}, trigger)),
       job.tags?.map((tag) => h("span", { class: "tag" }, tag)),
     ],
     actions: actions(job, command),

@@ -2,10 +2,9 @@
 
 import { href } from "../lib/address.js";
 import { part, read } from "../lib/api.js";
-import { now } from "../lib/clock.js";
 import { draw, h } from "../lib/dom.js";
 import { capitalized, counted, short, splitKey } from "../lib/text.js";
-import { fieldValue, relative, toMs } from "../lib/time.js";
+import { fieldValue, now, relative, toMs } from "../lib/time.js";
 import { inform } from "../parts/dialog.js";
 import { field, input, withValue } from "../parts/fields.js";
 import { card } from "../parts/layout.js";

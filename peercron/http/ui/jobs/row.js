@@ -4,11 +4,10 @@ import { backfill } from "../actions/backfill.js";
 import { deleteJobs, pauseJobs, resumeJobs, runJob } from "../actions/jobs.js";
 import { silence } from "../actions/silence.js";
 import { go, href } from "../lib/address.js";
-import { now } from "../lib/clock.js";
 import { h, memo } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { capitalized, names, short, splitKey } from "../lib/text.js";
-import { MINUTE, moment, readersZone, roughDuration, SECOND, toMs, zoneName } from "../lib/time.js";
+import { MINUTE, moment, now, readersZone, roughDuration, SECOND, toMs, zoneName } from "../lib/time.js";
 import { spark } from "../parts/charts.js";
 import { copyCommand, menuButton } from "../parts/menu.js";
 import { lookOf, muted, nameText, stateIcon, time } from "../parts/status.js";
@@ -66,7 +65,7 @@ function pause({ paused_by, paused_until }) {
 }
 
 /** Draw what starts a job. @param {Job} job */
-function schedule(job) {
+export function schedule(job) {
   const { in_words, timezone = "UTC", after, workers } = job;
   const [words, zone] = [job.at ? `once, at ${moment(job.at)}` : in_words, ` (${timezone})`];
   if (words) {

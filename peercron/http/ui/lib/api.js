@@ -1,7 +1,7 @@
 // Sends requests to the node: access token, timeouts, errors, and writes that survive a change of the leader.
 
 import { token } from "./access_token.js";
-import { recordDate } from "./clock.js";
+import { inNotation, recordDate } from "./time.js";
 
 const TIMEOUT_MS = 8000;
 /** Statuses after which a write is sent again. 0: no response, 502: none through a proxy, 503: no leader, 504: unknown. */
@@ -114,7 +114,15 @@ export async function readText(path, signal) {
  * @param {AbortSignal} [signal]
  * @returns {Promise<any>} the caller names its type from the namespace Api
  */
-export const read = async (path, signal) => JSON.parse(await readText(path, signal));
+export const read = async (path, signal) => withTimesOfPage(JSON.parse(await readText(path, signal)));
+
+/** Rewrite the times in each `reason` of a response, so that the page has one notation. @param {any} value */
+function withTimesOfPage(value) {
+  if (!(value instanceof Object)) return value;
+  if (typeof value.reason === "string") value.reason = inNotation(value.reason);
+  Object.values(value).forEach(withTimesOfPage);
+  return value;
+}
 
 /**
  * Return the result of a request, or the Problem instead of throwing it, so that only one card of a view fails.

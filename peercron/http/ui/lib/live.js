@@ -4,9 +4,9 @@
 import { nodes } from "./access_token.js";
 import { replaceParams } from "./address.js";
 import { Problem, read } from "./api.js";
-import { now } from "./clock.js";
 import { EventStream } from "./event_stream.js";
 import { Poller } from "./poller.js";
+import { now } from "./time.js";
 
 /**
  * A view lives while the word and the name of the address stay the same. When its params change, it loads again.

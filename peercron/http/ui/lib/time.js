@@ -1,6 +1,22 @@
-// The one notation of instants and durations: the reader's zone, 24 hours, at most two units.
+// The node's clock, and the one notation of instants and durations: the reader's zone, 24 hours, at most two units.
 
-import { now } from "./clock.js";
+const SAMPLES = 20;
+
+/**
+ * Recent differences between the node's clock and the browser's. The Date header is rounded down to whole seconds, so
+ * the largest difference is the most accurate one.
+ * @type {number[]}
+ */
+let offsets = [];
+
+/** Return the node's time in milliseconds since 1970. */
+export const now = () => Date.now() + (offsets.length ? Math.max(...offsets) : 0);
+
+/** Take note of the Date header of a response that has just arrived. @param {string | null} date */
+export function recordDate(date) {
+  const at = Date.parse(date ?? "");
+  if (at) offsets = [...offsets.slice(1 - SAMPLES), at - Date.now()];
+}
 
 /** @typedef {string | number} Instant RFC 3339, or milliseconds since 1970 */
 
@@ -102,4 +118,24 @@ export function relative(instant, from = now()) {
   const left = Math.round((toMs(instant) - from) / SECOND) * SECOND;
   if (left === 0) return "now";
   return left > 0 ? `in ${roughDuration(left)}` : `${roughDuration(-left)} ago`;
+}
+
+/** An instant in UTC, or a duration such as "9m45s827ms", as a word of a sentence. */
+const NODES_NOTATION = /(?<= )(?:(\d{4}-\d\d-\d\d)[T ]([\d:.]+)(?:Z| UTC)|(?:\d+(?:ms|[dhms]))+)(?=$|[ ,;)])/g;
+/** @type {Record<string, number>} */
+const UNIT_MS = { d: DAY, h: HOUR, m: MINUTE, s: SECOND, ms: 1 };
+
+/**
+ * Rewrite the times in a sentence of the node. What follows a colon may quote a program, and stays as it is.
+ * @param {string} sentence
+ */
+export function inNotation(sentence, from = now()) {
+  const [own] = sentence.split(": ", 1);
+  const rewritten = own.replace(NODES_NOTATION, (found, day, time) => {
+    if (day) return moment(`${day}T${time}Z`, { from });
+    return duration(
+      [...found.matchAll(/(\d+)(\D+)/g)].reduce((sum, [, count, unit]) => sum + Number(count) * UNIT_MS[unit], 0),
+    );
+  });
+  return rewritten + sentence.slice(own.length);
 }

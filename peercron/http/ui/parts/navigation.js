@@ -2,12 +2,11 @@
 
 import { href } from "../lib/address.js";
 import { orProblem, Problem, read } from "../lib/api.js";
-import { now } from "../lib/clock.js";
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { Poller } from "../lib/poller.js";
 import { numberText } from "../lib/text.js";
-import { readersZone, timeOfDay } from "../lib/time.js";
+import { now, readersZone, timeOfDay } from "../lib/time.js";
 import { health } from "./alarms.js";
 import { openPalette } from "./palette.js";
 import { MINOR_PLACES, PLACES } from "./places.js";

@@ -1,10 +1,9 @@
 // The pane beside the log: the attempts, the facts of the run, why its node was chosen, and the recent runs of its job.
 
 import { href, hrefWith } from "../lib/address.js";
-import { now } from "../lib/clock.js";
 import { h } from "../lib/dom.js";
 import { capitalized, sizeText } from "../lib/text.js";
-import { duration, toMs } from "../lib/time.js";
+import { duration, now, toMs } from "../lib/time.js";
 import { spark } from "../parts/charts.js";
 import { facts } from "../parts/layout.js";
 import { dotted, nameLink, stateIcon, time } from "../parts/status.js";
