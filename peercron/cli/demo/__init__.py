@@ -30,7 +30,8 @@ def demo(nodes: int, for_s: float | None, kill_at_s: float | None, as_json: bool
     """Run a cluster with sample jobs on this machine.
 
     The demo prints every run. If you kill a node, the demo restarts it after 8 s. At the end the demo checks the
-    cluster's ledger. The exit code is 0 only if the ledger has every slot exactly once.
+    cluster's ledger. The exit code is 0 only if the ledger has every slot exactly once. Some sample jobs fail
+    on purpose, so that the dashboard has problems to show; they do not change the exit code.
     """
     require_linux("peercron demo")
     if kill_at_s is not None and nodes < NODES_TO_SURVIVE:

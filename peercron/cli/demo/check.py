@@ -17,19 +17,25 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class SampleJob:
-    """A job of the demo and its slots: every multiple of `every_ms` since the epoch, or one slot at `at_ms`."""
+    """A job of the demo and its slots: every multiple of `every_ms` since the epoch, or one slot at `at_ms`.
+
+    A later step of a flow has neither, and so no slots of its own.
+    """
 
     definition: dict[str, Any]
     every_ms: int = 0
     at_ms: int = 0
+    #: The runs of the shop take a while. At its end the demo cancels them, and does not wait.
+    in_shop: bool = False
 
     @property
     def name(self) -> str:
-        return str(self.definition["name"])
+        """The name as commands take it: with its namespace, unless that is `default`."""
+        return short_name(self.key)
 
     @property
     def key(self) -> str:
-        return f"default/{self.name}"
+        return f"{self.definition.get('namespace', 'default')}/{self.definition['name']}"
 
     def slots(self, after_ms: int, through_ms: int) -> list[int]:
         """Return the slots later than `after_ms`, up to and including `through_ms`."""

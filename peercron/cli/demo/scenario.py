@@ -16,17 +16,20 @@ from pathlib import Path
 from threading import Event
 from types import FrameType
 from typing import TYPE_CHECKING, Any, NoReturn
+from urllib.parse import quote
 
 import click
 
 from peercron.cli.demo.check import LedgerCheck, SampleJob
+from peercron.cli.demo.jobs import FAILING, RUN_AT_START, set_up_shop, short_jobs, with_mistake
 from peercron.cli.demo.nodes import DemoNode, NodeEnded, ended_on_exit, make_nodes
 from peercron.cli.demo.output import attempt_line, local_time, start_of
 from peercron.cli.errors import FAILED, OK
 from peercron.client import Connection
 from peercron.clock import SystemClock
 from peercron.core.limits import LEDGER_KEPT_PER_JOB
-from peercron.units import format_instant, parse_instant_ms
+from peercron.errors import Refused
+from peercron.units import parse_instant_ms
 from peercron.version import __version__
 
 if TYPE_CHECKING:
@@ -46,6 +49,7 @@ UPDATE_S = 0.2
 LEADER_POLL_S = 0.005
 #: The sample job `once` starts about this long after its creation.
 AT_AHEAD_MS = 6_000
+ON_PURPOSE = f"these jobs fail on purpose: {', '.join(FAILING)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +78,8 @@ class Scenario:
     printed: set[tuple[str, int]] = field(default_factory=set)
     #: Killed nodes by name, each with the monotonic time at which the demo restarts it.
     restart_at_s: dict[str, float] = field(default_factory=dict)
+    #: The keys of the shop's jobs.
+    shop: set[str] = field(default_factory=set)
 
     def run(self) -> int:
         """Run the demo and return its exit code."""
@@ -99,7 +105,7 @@ class Scenario:
             node.start()
         self._wait_for(self._all_ready, START_S, "the nodes to be ready")
         self._print_members(self.clock.monotonic() - began_s)
-        jobs = self._sample_jobs()
+        jobs = self._sample_jobs(directory)
         before = self._apply(jobs)
         self._print_commands(jobs)
         with contextlib.suppress(KeyboardInterrupt):
@@ -123,7 +129,7 @@ class Scenario:
             self._print(f"  {member['name']}  {addresses}  {member['state']}")
         self._print(f"{status['leader']} leads term {status['term']}, {took_s:.1f} s after the start")
 
-    def _sample_jobs(self) -> list[SampleJob]:
+    def _sample_jobs(self, directory: Path) -> list[SampleJob]:
         """Return the sample jobs.
 
         The job `fetch` sends its HTTP request to a follower if there is one, because the leader may be killed.
@@ -131,36 +137,31 @@ class Scenario:
         leader = self._status()["leader"]
         target = next((node for node in self.demo_nodes if node.name != leader), self.demo_nodes[0])
         at_ms = (self.clock.wall_ms() + AT_AHEAD_MS) // 1_000 * 1_000
-        # Every slot should get a run. So runs may overlap, and slots that come due while there is no leader are run
-        # later.
-        common = {"owner": "demo", "overlap": "allow", "misfire": {"policy": "all", "max": 100}, "timeout": "10s"}
-        hello = {"name": "hello", "every": "1s", "shell": 'echo "hello from $PEERCRON_NODE"'}
-        cron = {"name": "cron", "schedule": "*/2 * * * * *", "timezone": "Europe/Berlin", "command": ["date", "+%T"]}
-        fetch = {"name": "fetch", "every": "2s", "http": {"url": f"{target.url}/readyz"}}
-        report = {"name": "report", "every": "3s", "shell": "sleep 0.5; echo attempt $PEERCRON_ATTEMPT of a report"}
-        once = {"name": "once", "at": format_instant(at_ms), "shell": "echo the one and only"}
-        return [
-            SampleJob(hello | common, every_ms=1_000),
-            SampleJob(cron | common, every_ms=2_000),
-            SampleJob(fetch | common, every_ms=2_000),
-            SampleJob(report | common, every_ms=3_000),
-            SampleJob(once | common, at_ms=at_ms),
-        ]
+        return short_jobs(target.url, at_ms) + set_up_shop(directory)
 
     def _apply(self, jobs: list[SampleJob]) -> dict[str, JobView]:
-        """Create the jobs. Returns all jobs of the cluster by key."""
-        self._connection().request("POST", "/v1/apply", {"version": 1, "jobs": [job.definition for job in jobs]})
+        """Create the jobs, make the shop's mistake, and start the first runs. Returns the cluster's jobs by key."""
+        for revision in (jobs, map(with_mistake, jobs)):
+            definitions = [job.definition for job in revision]
+            self._connection().request("POST", "/v1/apply", {"version": 1, "jobs": definitions})
+        self.shop = {job.key for job in jobs if job.in_shop}
+        for key in RUN_AT_START:
+            self._connection().request("POST", f"{_path(key)}:run", {})
         return self._jobs()
 
     def _print_commands(self, jobs: list[SampleJob]) -> None:
         """Print commands that the user can try in another terminal."""
-        self._print(f"jobs   {', '.join(job.name for job in jobs)}")
+        self._print(f"jobs   {', '.join(job.name for job in jobs if not job.in_shop)}")
+        namespaces = ", ".join(sorted({key.partition("/")[0] for key in self.shop}))
+        self._print(f"       and {len(self.shop)} of a shop, in the namespaces {namespaces}")
+        self._print(f"       {ON_PURPOSE}")
         first = self.demo_nodes[0]
         address = "" if first.url.endswith(":8400") else f"--addr {first.url} "
         program = Path(sys.executable).with_name("peercron")
         command = str(program) if program.exists() else f"{sys.executable} -m peercron"
         self._print(f"open {first.url}/ in a browser, or try these commands in a second terminal:")
-        for args in ("status", "job list", "job logs -f hello", "job add hi --every 3s --shell 'echo hi'"):
+        add, repair = "job add hi --every 3s --shell 'echo hi'", "job rollback billing/charge 1"
+        for args in ("status", "job list", "job logs -f hello", add, repair):
             self._print(f"  {command} {address}{args}")
         self._print(f"end with Ctrl-C{'' if self.for_s is None else f', or wait {self.for_s:g} s'}")
         self._print()
@@ -233,14 +234,14 @@ class Scenario:
             key = (run["id"], attempt["n"])
             if attempt["finished_at"] is not None and key not in self.printed:
                 self.printed.add(key)
-                self._print(attempt_line(run, attempt))
+                self._print(attempt_line(run, attempt, in_shop=run["job"] in self.shop))
 
     # Methods for the end of the demo: they check the ledger and print the result.
 
     def _check_ledger(self, jobs: list[SampleJob], before: dict[str, JobView]) -> LedgerCheck:
         """Pause the sample jobs, wait up to FINISH_S for their active runs, and check the ledger.
 
-        Jobs that the user has changed during the demo are left out.
+        The runs of the shop are cancelled. Jobs that the user has changed during the demo are left out.
         """
         self._note_killed()
         self._restart_killed(math.inf)
@@ -249,22 +250,26 @@ class Scenario:
         check = LedgerCheck()
         jobs = check.leave_out_changed(jobs, before, self._jobs())
         for job in jobs:
-            self._connection().request("POST", f"/v1/jobs/{job.name}:pause", {})
+            self._connection().request("POST", f"{_path(job.key)}:pause", {})
+        self._cancel_runs([job for job in jobs if job.in_shop])
         if not self._becomes_true(lambda: not self._active_runs(jobs), FINISH_S):
             check.add_unfinished(self._active_runs(jobs))
         self._print_attempts()
         created_ms = max(parse_instant_ms(job["created_at"]) for job in before.values())
-        for job in jobs:
-            ledger: Ledger = self._connection().request("GET", f"/v1/jobs/{job.name}/ledger").json
+        for job in (job for job in jobs if "after" not in job.definition):
+            ledger: Ledger = self._connection().request("GET", f"{_path(job.key)}/ledger").json
             check.check_job(job, ledger["ledger"], after_ms=created_ms, through_ms=through_ms, kept=LEDGER_KEPT_PER_JOB)
         return check
+
+    def _cancel_runs(self, jobs: list[SampleJob]) -> None:
+        for run in self._active_runs(jobs):
+            with contextlib.suppress(Refused):  # the run has ended meanwhile
+                self._connection().request("POST", f"/v1/runs/{quote(run['id'], safe='')}:cancel", {})
 
     def _active_runs(self, sample_jobs: list[SampleJob]) -> list[RunView]:
         jobs = self._jobs()
         present = [job for job in sample_jobs if job.key in jobs]
-        if not any(jobs[job.key]["running"] or jobs[job.key]["queued"] for job in present):
-            return []
-        paths = [f"/v1/jobs/{job.name}/runs" for job in present]
+        paths = [f"{_path(job.key)}/runs" for job in present if jobs[job.key]["running"] or jobs[job.key]["queued"]]
         pages: list[RunList] = [self._connection().request("GET", path).json for path in paths]
         return [run for page in pages for run in page["runs"] if run["finished_at"] is None]
 
@@ -276,6 +281,8 @@ class Scenario:
         """Print the result, and return the exit code."""
         passed = check.passed and (self.kill_at_s is None or bool(self.takeovers))
         self._print()
+        if check.outcomes["failed"]:
+            self._print(ON_PURPOSE)
         for line in check.lines(sorted(node.name for node in self.demo_nodes)):
             self._print(line)
         self._print("every slot is in the ledger exactly once" if passed else "the demo FAILED")
@@ -320,6 +327,10 @@ class Scenario:
 
     def _now(self) -> str:
         return local_time(self.clock.wall_ms())
+
+
+def _path(key: str) -> str:
+    return f"/v1/jobs/{quote(key, safe='')}"
 
 
 @contextlib.contextmanager
