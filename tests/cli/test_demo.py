@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import socket
+import subprocess
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -12,10 +14,16 @@ from click.testing import CliRunner
 
 from peercron.cli.demo import scenario
 from peercron.cli.demo.check import LedgerCheck, SampleJob
+from peercron.cli.demo.jobs import FAILING, RUN_AT_START, set_up_shop, short_jobs, with_mistake
 from peercron.cli.demo.nodes import FIRST_PEER_PORT, make_nodes
+from peercron.cli.demo.output import attempt_line
 from peercron.cli.demo.scenario import Scenario
 from peercron.cli.errors import FAILED
 from peercron.cli.root import cli
+from peercron.clock import SystemClock
+from peercron.core.terminal_text import last_shown_line
+from peercron.jobspec.parse import read_document
+from peercron.units import format_instant
 
 EVERY_SECOND = SampleJob({"name": "a"}, every_ms=1_000)
 
@@ -143,3 +151,64 @@ class Cluster:
         ended = run | {"finished_at": "2026"}
         rows = {"runs": [run, ended], "jobs": [JOB | {"running": 0, "queued": 1}], "ledger": []}
         return SimpleNamespace(json=rows)
+
+
+def test_a_failed_run_does_not_fail_the_check() -> None:
+    assert checked([row(n * 1_000, outcome="failed") for n in range(2, 6)]).passed
+
+
+def test_a_job_of_another_namespace_is_checked_under_its_key() -> None:
+    job = SampleJob({"namespace": "etl", "name": "a"}, every_ms=1_000)
+    assert checked([row(2_000), row(4_000), row(5_000)], job).missing == ["etl/a 3000"]
+
+
+def test_the_sample_jobs_are_valid_and_described(tmp_path: Path) -> None:
+    jobs = short_jobs("http://127.0.0.1:1", 1_000) + set_up_shop(tmp_path)
+    assert len(read_document({"jobs": [job.definition for job in jobs]}).specs) == len(jobs)
+    assert all(job.definition["description"] and job.definition["tags"] for job in jobs)
+    assert {job.key for job in jobs if "on purpose" in job.definition["description"]} == set(FAILING)
+    assert {job.key for job in jobs} >= set(RUN_AT_START)
+
+
+def run_in_shop(job: SampleJob, slot_s: float = 0) -> subprocess.CompletedProcess[str]:
+    keys = job.definition
+    environ = keys.get("env", {}) | {"PEERCRON_SLOT": format_instant(int(slot_s * 1_000))}
+    return subprocess.run(keys["command"], cwd=keys["cwd"], env=environ, capture_output=True, text=True, check=False)
+
+
+def test_the_second_revision_makes_billing_fail_with_a_real_error(tmp_path: Path) -> None:
+    job = next(job for job in set_up_shop(tmp_path) if job.key == "billing/charge")
+    failed = run_in_shop(with_mistake(job))
+    assert failed.returncode == 1
+    assert failed.stderr.endswith("\x1b[1;31msqlite3.OperationalError: unable to open database file\x1b[0m\n")
+
+
+@pytest.mark.slow  # the program sleeps
+@pytest.mark.parametrize(("since_start_s", "slot_age_s", "fails"), [(20, 0, True), (20, 11, False), (35, 0, False)])
+def test_the_rates_fail_for_some_slots_until_a_retry(tmp_path: Path, since_start_s, slot_age_s, fails) -> None:
+    job = next(job for job in set_up_shop(tmp_path) if job.key == "etl/fx-rates")
+    slot_s = SystemClock().wall_ms() // 1_000 - slot_age_s
+    os.utime(tmp_path / "shop.py", (0, slot_s - since_start_s))
+    done = run_in_shop(job, slot_s)
+    assert (done.returncode, last_shown_line(done.stderr).startswith(FAILING[job.key])) == (fails, fails)
+
+
+@pytest.mark.parametrize(
+    ("key", "state", "output", "end"),
+    [
+        (
+            "billing/charge",
+            "failed",
+            "\x1b[31msqlite3.OperationalError: no\x1b[0m\n",
+            "on purpose: OperationalError",
+        ),
+        ("billing/charge", "failed", "x\nMemoryError\n", "MemoryError"),
+        ("infra/check-db", "failed", "sqlite3.OperationalError: no\n", "sqlite3.OperationalError: no"),
+        ("billing/charge", "lost", "x\n", "why"),
+        ("etl/orders", "succeeded", "x\n07:30:00 \x1b[32mDONE\x1b[0m 5 orders\n", "5 orders"),
+    ],
+)
+def test_only_the_planned_errors_are_called_on_purpose(key: str, state: str, output: str, end: str) -> None:
+    attempt = {"n": 1, "node": "n1", "state": state, "reason": "why", "started_at": "1970-01-01T00:00:01Z"}
+    run = {"job": key, "slot": 1_000, "attempts": [attempt], "output_tail": output}
+    assert attempt_line(run, attempt, in_shop=True).partition(" ms  ")[2] == end

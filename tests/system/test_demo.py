@@ -54,6 +54,9 @@ def test_the_demo_misses_and_repeats_no_slot_when_its_leader_is_killed(tmp_path:
     (takeover,) = summary["takeovers"]
     assert takeover["leader"] != takeover["killed"]
     assert "hello from n" in messages
+    assert "these jobs fail on purpose: billing/charge" in messages
+    assert "on purpose: OperationalError" in messages
+    assert "\x1b" not in messages
     assert list(tmp_path.iterdir()) == []
 
 
@@ -112,3 +115,29 @@ def test_the_demo_ends_with_a_message_when_its_node_has_ended(tmp_path: Path) ->
     os.kill(node, signal.SIGKILL)
     out, _ = demo.communicate(timeout=60)
     assert (demo.returncode, "n1 ended" in out) == (1, True), out
+
+
+@pytest.mark.slow  # it waits for the flow that fails
+def test_the_shop_fails_in_its_first_minute_and_can_be_repaired(tmp_path: Path) -> None:
+    demo = start_demo("--nodes", "1", folder=tmp_path)
+    assert demo.stdout is not None
+
+    def line_with(*texts: str) -> str:
+        return next(line for line in demo.stdout if all(text in line for text in texts))
+
+    def peercron(*args: str) -> str:
+        command = [sys.executable, "-m", "peercron", "--addr", address, *args]
+        return subprocess.run(command, capture_output=True, text=True, check=True, timeout=30).stdout
+
+    try:
+        address = line_with("open http://").split()[1]
+        line_with("etl/publish", " ok ")
+        assert "batch 2 of 50" in peercron("job", "logs", "shop/reindex")
+        line_with("etl/fx-rates", "on purpose: JSONDecodeError")
+        peercron("job", "rollback", "billing/charge", "1", "--yes")
+        line_with("billing/charge", " ok ")
+    finally:
+        demo.terminate()
+        out, messages = demo.communicate(timeout=60)
+    assert demo.returncode == 0, out + messages
+    assert "not checked: billing/charge, which was changed" in out

@@ -33,7 +33,7 @@ _SHOP: tuple[tuple[str, int | list[str], str, str, str], ...] = (
         ["orders"],
         "fx_rates",
         "warehouse finance",
-        "Reads exchange rates; fails on purpose once a minute",
+        "Reads exchange rates; fails on purpose now and then",
     ),
     ("etl/revenue", ["clean-orders", "clean-users", "fx-rates"], "revenue", "warehouse finance", "Sums up in euros"),
     ("etl/publish", ["revenue"], "publish", "warehouse", "Publishes the revenue"),

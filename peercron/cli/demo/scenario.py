@@ -11,7 +11,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import count, islice
 from pathlib import Path
 from threading import Event
 from types import FrameType
@@ -43,8 +43,10 @@ START_S = 60.0
 DOWN_S = 8.0
 #: At its end, the demo waits up to this long for active runs to finish.
 FINISH_S = 20.0
-#: Pause between two updates of the output.
+#: Pause between two looks at the nodes.
 UPDATE_S = 0.2
+#: The demo prints the runs at every nth look. Listing them costs a node more CPU time than running them.
+PRINT_EVERY = 3
 #: Pause between two checks for a new leader. It is short, because the demo measures the time without a leader.
 LEADER_POLL_S = 0.005
 #: The sample job `once` starts about this long after its creation.
@@ -170,8 +172,10 @@ class Scenario:
 
     def _show_runs(self) -> None:
         began_s = self.clock.monotonic()
+        looks = count()
         while (passed_s := self.clock.monotonic() - began_s) < (math.inf if self.for_s is None else self.for_s):
-            self._print_attempts()
+            if next(looks) % PRINT_EVERY == 0:
+                self._print_attempts()
             self._note_killed()
             if self.kill_at_s is not None and passed_s >= self.kill_at_s and not self.takeovers:
                 left_s = DOWN_S if self.for_s is None else (self.for_s - passed_s) / 2
@@ -199,6 +203,7 @@ class Scenario:
 
     def _kill_leader(self, restart_at_s: float) -> None:
         """Kill the leader, and wait until there is another one."""
+        self._print_attempts()
         before = self._status()
         killed = next(node for node in self.demo_nodes if node.name == before["leader"])
         self._print(f"{self._now()}  killing {killed.name}, the leader of term {before['term']} (kill -9)")

@@ -18,11 +18,14 @@ import traceback
 from collections import Counter
 from collections.abc import Callable
 from contextlib import closing
+from datetime import datetime
 from types import TracebackType
 
 RATES = {"EUR": 1.0, "USD": 0.92, "GBP": 1.17, "CHF": 1.05, "SEK": 0.088, "NOK": 0.086, "PLN": 0.23, "JPY": 0.0061}
-#: The feed of the rates is incomplete for this many seconds of each minute. A retry after them succeeds.
-FEED_BROKEN_S = 10
+#: The feed of the rates is incomplete for the slots in this part of every two minutes since the start of the demo.
+BROKEN_S, PERIOD_S = range(15, 30), 120
+#: This long after such a slot the feed is complete again, so a retry of the flow succeeds.
+REPAIRED_S = 10
 GOODS = ("kettle", "lamp", "chair", "teapot", "blanket", "shelf", "mirror", "rug")
 COLOURS = {"INFO": 36, "DONE": 32, "WARN": 33}
 
@@ -79,7 +82,8 @@ def clean_users() -> None:
 
 def fx_rates() -> None:
     feed = json.dumps(RATES)
-    if time.time() % 60 < FEED_BROKEN_S:
+    slot_s, began_s = datetime.fromisoformat(os.environ["PEERCRON_SLOT"]).timestamp(), os.path.getmtime(__file__)
+    if int(slot_s - began_s) % PERIOD_S in BROKEN_S and time.time() < slot_s + REPAIRED_S:
         feed = feed[: feed.index("SEK") + 2]
     for currency, count in sorted(Counter(currency for _, _, currency, _ in orders()).items()):
         log("INFO", f"{currency}: {count} orders need a rate", 0.08)
