@@ -2,11 +2,13 @@
 
 If you change results on purpose, and the level is not released yet, run `python -m tests.core.golden`. In a released
 level, a rule cannot change. Add the new rule to the next level instead, and choose between the rules by `state.level`.
+The files in `golden` have the results of level 3, and those in `golden/level_4` the results of level 4.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from hashlib import blake2b
 from itertools import zip_longest
 from pathlib import Path
@@ -15,14 +17,26 @@ from random import Random
 import pytest
 
 from peercron.core.apply import apply
+from peercron.core.apply.audit import apply_for
 from peercron.core.cluster_state import ClusterState
-from peercron.core.command_result import Verdict
+from peercron.core.command_result import Done, Verdict
+from peercron.core.commands import COMMANDS as DECLARED
 from peercron.core.commands import Command
+from peercron.core.feature_level import SINCE
+from peercron.core.limits import UNCLAIMED_JOB_KEPT_MS
 from tests.core import builders
 from tests.core.cluster_at_limits import BusyCluster, lower_limits
+from tests.core.random_alerts import some_alert_command
+from tests.core.random_application_jobs import some_command_with_applications
 from tests.core.random_commands import some_command
+from tests.core.random_joins import some_command_with_joins
+from tests.core.random_long_runs import some_command_with_long_runs
+from tests.core.random_revisions import some_command_with_revisions
+from tests.core.random_schedules import some_command_with_schedules
+from tests.core.random_workers import some_command_with_workers
 from tests.core.state_digest import digest, plain
 from tests.core.test_simulated_cluster import MissingLeader, Play, UnstableNodes
+from tests.core.worker_builders import with_workers
 
 GOLDEN = Path(__file__).parent / "golden"
 #: File with the results of random commands, number of seeds, and number of commands per seed. Many of the commands are
@@ -38,6 +52,21 @@ LIMITS, BUSY_SEEDS, BUSY_TURNS = "low_limits.txt", 4, 500
 BLOCK = 25
 #: The feature level of the members in these files.
 LEVEL = 3
+
+Generator = Callable[[Random, ClusterState], Command]
+#: File in `level_4` -> the generators of its commands, which take turns, and its seeds.
+GENERATORS_OF_4: dict[str, tuple[tuple[Generator, ...], Iterable[int]]] = {
+    "random_commands.txt": ((some_command,), range(3)),
+    "alerts.txt": ((some_command, some_command, some_alert_command), range(3)),
+    "applications.txt": ((some_command_with_applications,), range(3)),
+    "joins.txt": ((some_command_with_joins,), range(2)),
+    "long_runs.txt": ((some_command_with_joins, *[some_command_with_long_runs] * 2), (0, 8, 7)),
+    "revisions.txt": ((some_command_with_revisions,), range(3)),
+    "schedules.txt": ((some_command_with_schedules,), range(3)),
+    "workers.txt": ((some_command_with_workers,), range(5)),
+}
+#: The senders of these commands. A revision stores its author.
+SENDERS = ("", "root", "token ops", "token deploy")
 
 
 @pytest.fixture(autouse=True)
@@ -96,6 +125,45 @@ def results_of_busy_clusters() -> Iterator[str]:
             yield f"seed {seed}, {line}"
 
 
+def commands_of_level_4(name: str, seed: int) -> Iterator[tuple[ClusterState, Command, Verdict]]:
+    """Apply the random commands of a file in `level_4`. Yields each with its result, and with the state after it."""
+    generators, dice, now_ms = GENERATORS_OF_4[name][0], Random(seed), builders.NOW
+    has_workers = some_command_with_workers in generators
+    state = with_workers("p", "q", "r", runs_max=1) if has_workers else builders.cluster("a", "b")
+    assert state.level == 4
+    for step in range(STEPS):
+        now_ms += dice.choice((0, 0, 1, 400, 1_000, 5_000, dice.choice((1, 1, 1, 4_000_000))))
+        if some_command_with_applications in generators and step % 100 == 80:
+            now_ms += UNCLAIMED_JOB_KEPT_MS
+        command = generators[step % len(generators)](dice, state)
+        yield state, command, apply_for(state, dice.choice(SENDERS), command, partial(apply, state, command, now_ms))
+
+
+def results_of_generators(name: str) -> Iterator[str]:
+    for seed in GENERATORS_OF_4[name][1]:
+        results = Results()
+        for applied in commands_of_level_4(name, seed):
+            results.add(*applied)
+        yield from [f"seed {seed}, command {line}" for line in results.lines]
+
+
+#: File in `level_4` -> the function that computes it. The names of those with low limits begin with "low_limits".
+LEVEL_4: dict[str, Callable[[], Iterator[str]]] = {
+    **{name: partial(results_of_generators, name) for name in GENERATORS_OF_4},
+    **{name: partial(results_of_cluster, scene, turns=300) for name, scene in CLUSTERS.items()},
+    LIMITS: partial(results_of_cluster, BusyCluster, turns=BUSY_TURNS),
+    "low_limits_of_revisions.txt": partial(results_of_generators, "revisions.txt"),
+}
+
+
+def results_of_level_4(name: str) -> list[str]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(builders, "LEVEL", 4)
+        if name.startswith("low_limits"):
+            lower_limits(patch)
+        return list(LEVEL_4[name]())
+
+
 def golden(name: str) -> list[str]:
     return (GOLDEN / name).read_text().splitlines()
 
@@ -120,3 +188,23 @@ def test_a_cluster_plans_and_runs_the_same_as_before(name: str) -> None:
 def test_users_who_reach_the_limits_get_the_same_results_as_before(monkeypatch: pytest.MonkeyPatch) -> None:
     lower_limits(monkeypatch)
     assert first_difference(results_of_busy_clusters(), golden(LIMITS)) == ""
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=[pytest.mark.slow] * (CLUSTERS.get(name, Play) is not Play)) for name in LEVEL_4]
+)
+def test_level_4_has_the_same_results_as_before(name: str) -> None:
+    assert first_difference(iter(results_of_level_4(name)), golden(f"level_4/{name}")) == ""
+
+
+@pytest.mark.slow  # it applies all those commands again
+def test_each_command_that_came_with_level_4_succeeds_in_its_results(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(builders, "LEVEL", 4)
+    succeeded = {
+        type(command)
+        for name, (_, seeds) in GENERATORS_OF_4.items()
+        for seed in seeds
+        for _, command, verdict in commands_of_level_4(name, seed)
+        if isinstance(verdict, Done)
+    }
+    assert [kind.__name__ for kind in DECLARED if SINCE.get(kind) == 4 and kind not in succeeded] == []

@@ -29,7 +29,7 @@ from peercron.core.names import is_valid_name
 from peercron.core.queries.application_jobs import is_application_job, settled_claim, task_of
 from peercron.core.queries.pauses import paused_until_ms
 from peercron.core.queries.runs import find_run, live_runs
-from peercron.core.reasons import coded, free_text
+from peercron.core.reasons import coded, free_text, stored
 from peercron.core.struct_rows import replace
 
 _REPORTED: Final = frozenset({AttemptState.SUCCEEDED, AttemptState.FAILED, AttemptState.LOST})
@@ -141,7 +141,7 @@ def _start(state: ClusterState, job: Job, run_id: str, command: ClaimRun) -> Non
     attempt = Attempt(
         *(1, process, command.scheduler, state.index, AttemptState.STARTED, now_ms),
         started_ms=now_ms,
-        why=coded("claimed_first"),
+        why=stored(state.level, coded("claimed_first")),
         scheduler=command.scheduler,
     )
     run = state.runs[run_id] = Run(
