@@ -23,7 +23,7 @@ from peercron.node.history_queries import missing
 DAY_MS: Final = 86_400_000
 #: A chart of durations has at most this many steps. Their length is one of STEPS_MS, or else whole days.
 STEPS_MAX: Final = 100
-STEPS_MS: Final = tuple(minutes * 60_000 for minutes in (1, 5, 15, 30, 60, 120, 240, 720))
+STEPS_MS: Final = (1_000, 5_000, 15_000, *(minutes * 60_000 for minutes in (1, 5, 15, 30, 60, 120, 240, 720)))
 
 
 @serves(api.WEEKS)

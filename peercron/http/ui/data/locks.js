@@ -34,7 +34,7 @@ export function locksView() {
   const none = {
     icon: "data",
     title: "No lock is in use",
-    text: "A job takes one with its key lock, a command with peercron lock run.",
+    text: "A job takes one with its key lock, a command with peercron lock acquire.",
   };
   return {
     title: "Locks",

@@ -4,7 +4,7 @@ import { href } from "../lib/address.js";
 import { classes, h, svg } from "../lib/dom.js";
 import { counted, numberText } from "../lib/text.js";
 import { numberTicks, timeTicks } from "../lib/ticks.js";
-import { duration, moment, now, roughDuration, SECOND, timeOfDay, toMs } from "../lib/time.js";
+import { duration, MINUTE, moment, now, roughDuration, SECOND, timeOfDay, toMs } from "../lib/time.js";
 import { chart, mark, measured, meter, textWidth } from "../parts/charts.js";
 import { card } from "../parts/layout.js";
 import { empty, loaded } from "../parts/states.js";
@@ -27,7 +27,7 @@ const remark = (text) => h("p", { class: "body muted" }, text);
  * @param {number} [eveningMs] bars before this instant are pale
  */
 export function chartCard(result, title, eveningMs) {
-  const { step_ms, missing } = known(result);
+  const { step_ms, steps = [], missing } = known(result);
   const gap = missing?.at(-1);
   const content = loaded(result, (activity) =>
     activity.history_error
@@ -40,7 +40,7 @@ export function chartCard(result, title, eveningMs) {
   );
   return card(
     {
-      title,
+      title: step_ms && step_ms <= MINUTE ? `Last ${Math.round((steps.length * step_ms) / MINUTE)} minutes` : title,
       note: step_ms && `runs per ${duration(step_ms)}`,
       end: h("div", { class: "legend" }, h("span", {}, stateIcon("failed", ""), "with failures")),
       foot: gap && h("span", { class: "small" }, "Incomplete before ", time(gap.to), `: ${gap.why}`),
@@ -62,6 +62,7 @@ function bars({ steps, step_ms }, width, eveningMs = 0) {
     svg("line", { x1: left, x2: width, y1: y(count), y2: y(count) }),
     svg("text", { x: left - 7, y: y(count) + 4, "text-anchor": "end" }, numberText(count)),
   ]);
+  const seconds = step_ms < MINUTE;
   const marks = steps.map(({ at, runs, failed }) => {
     const [start, end] = [toMs(at), toMs(at) + step_ms];
     const [middle, top, size] = [x(start) + pitch / 2, Math.min(y(runs), BASE - 2), Math.min(12, pitch)];
@@ -74,7 +75,7 @@ function bars({ steps, step_ms }, width, eveningMs = 0) {
     return (
       runs > 0 &&
       mark(
-        `${moment(start)} to ${timeOfDay(end)}: ${counted(runs, "run")}, ${numberText(failed)} failed`,
+        `${moment(start, { seconds })} to ${timeOfDay(end, seconds)}: ${counted(runs, "run")}, ${numberText(failed)} failed`,
         href("runs", "", period),
         svg("rect", {
           class: look,
@@ -142,8 +143,15 @@ export function nextCard(result) {
   const { frequent = 0, next = [] } = known(result);
   const end = h("a", { class: "link", href: href("timeline") }, "Timeline");
   const without = `Without ${counted(frequent, "job that runs", "jobs that run")} every few minutes`;
+  const seconds = next.some(({ at }) => toMs(at) % MINUTE && toMs(at) < now() + MINUTE);
   const items = next.map(({ job, at }) =>
-    h("li", { key: job, "data-row": true }, h("span", { class: "num muted" }, time(at)), nameLink(job), h("span")),
+    h(
+      "li",
+      { key: job, "data-row": true },
+      h("span", { class: "num muted" }, time(at, { seconds })),
+      nameLink(job),
+      h("span"),
+    ),
   );
   return card(
     { title: "Next up", end, foot: frequent > 0 && h("span", { class: "small" }, without), class: "grow" },

@@ -136,7 +136,10 @@ function groupActions(problem, allJobs) {
     const chosen = (await allJobs(problem))?.filter((job) => canRunAgain(problem, job));
     if (chosen?.length) await runAllAgain(chosen.map(runOf));
   }
-  const label = runnable.length === jobs.length ? `Run all ${numberText(job_count)}…` : "Run again…";
+  const label =
+    runnable.length === jobs.length
+      ? `Run ${job_count === 2 ? "both" : `all ${numberText(job_count)}`}…`
+      : "Run again…";
   return [
     changeLink(problem),
     flow ? retryButton(flow) : runnable.length > 0 && button({ label, scope: "run", icon: "retry", onclick }),

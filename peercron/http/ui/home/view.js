@@ -28,6 +28,8 @@ const PERIODS = [
 const EVENING_HOUR = 18;
 const PROBLEMS_MAX = 200;
 const ENDED_NAMED = 3;
+/** A shorter chart needs this many runs, and has this many steps. */
+const [BUSY_RUNS, SHORT_STEPS] = [5, 60];
 
 /** Return the chosen period: its start, and how its chart is divided. */
 function period() {
@@ -35,10 +37,30 @@ function period() {
   const [length, step] = name === "7d" ? [7 * DAY, 3 * HOUR] : [DAY, 30 * MINUTE];
   const today = new Date(now());
   const evening = +new Date(today.getFullYear(), today.getMonth(), today.getDate() - 1, EVENING_HOUR);
-  // The steps begin at round times of the reader's zone.
-  const chartFrom = +today - ((+today - today.getTimezoneOffset() * MINUTE) % step) + step - length;
   const since = name ? `${length / HOUR}h` : evening;
-  return { name, from: name ? +today - length : evening, since, chartFrom, step };
+  return { name, from: name ? +today - length : evening, since, length, step };
+}
+
+/** @param {number} length @param {number} step @param {AbortSignal} signal @returns {Promise<Api.Activity>} */
+function readSteps(length, step, signal) {
+  const today = new Date(now());
+  // The steps begin at round times of the reader's zone.
+  const since = +today - ((+today - today.getTimezoneOffset() * MINUTE) % step) + step - length;
+  return read(`/v1/overview/activity${query({ since, step: `${step / SECOND}s` })}`, signal);
+}
+
+/** Read the activity. A new cluster gets a shorter chart, or its runs would be one bar. @param {AbortSignal} signal */
+async function readActivity(signal) {
+  const { name, length, step } = period();
+  const total = (/** @type {Api.ActivityStep[]} */ steps) => steps.reduce((sum, { runs }) => sum + runs, 0);
+  const whole = await readSteps(length, step, signal);
+  const count = total(whole.steps);
+  if (name || count < BUSY_RUNS || total(whole.steps.slice(0, -3))) return whole;
+  for (const short of [5 * SECOND, 15 * SECOND, MINUTE]) {
+    const recent = await readSteps(SHORT_STEPS * short, short, signal);
+    if (total(recent.steps) >= count) return recent;
+  }
+  return whole;
 }
 
 /** @param {import("../lib/address.js").Params} more */
@@ -59,12 +81,11 @@ export function homeView() {
     spacing: 3 * SECOND,
     changedBy: ({ kind }) => ["run", "job", "flow", "member", "group"].includes(kind),
     async load(signal) {
-      const { chartFrom, step } = period();
       /** @type {[Api.Problems, Api.Problems | "", Data["activity"]]} */
       const [found, opened, activity] = await Promise.all([
         read(problemsPath({ limit: param("all") && PROBLEMS_MAX }), signal),
         param("open") && read(problemsPath({ id: param("open") }), signal),
-        orProblem(read(`/v1/overview/activity${query({ since: chartFrom, step: `${step / MINUTE}m` })}`, signal)),
+        orProblem(readActivity(signal)),
       ]);
       const whole = opened ? opened.problems[0] : undefined;
       found.problems = found.problems.map((problem) => (problem.id === whole?.id ? whole : problem));

@@ -30,6 +30,8 @@ const SPACING_MS = 5000;
 
 /** Without a choice, the chart shows the shortest period that has this many bars. */
 const BARS_MIN = 5;
+/** Without a choice, the chart of a job of at most this age begins at its creation. */
+const NEW_MS = 180 * MINUTE;
 
 /** @typedef {Api.JobDurations & {period: string}} Durations */
 
@@ -41,14 +43,14 @@ export function durationsReader(path) {
   return async (job, signal) => {
     const [chosen, run, readAt] = [param("period"), job.last?.run, performance.now()];
     if (known?.chosen !== chosen || readAt - known.readAt > (known.run === run ? MINUTE : SPACING_MS)) {
-      known = { chosen, run, readAt, durations: await readDurations(path, chosen, signal) };
+      known = { chosen, run, readAt, durations: await readDurations(path, job, chosen, signal) };
     }
     return known.durations;
   };
 }
 
-/** @param {string} path @param {string} chosen @param {AbortSignal} signal */
-async function readDurations(path, chosen, signal) {
+/** @param {string} path @param {Api.JobView} job @param {string} chosen @param {AbortSignal} signal */
+async function readDurations(path, job, chosen, signal) {
   /** @param {string} period @returns {Promise<Durations>} */
   const readPeriod = async (period) => ({ ...(await read(`${path}/durations?since=${period}`, signal)), period });
   if (PERIODS.some(([period]) => period === chosen)) return readPeriod(chosen);
@@ -58,7 +60,10 @@ async function readDurations(path, chosen, signal) {
     const longer = await readPeriod(period);
     if (longer.succeeded + longer.failed > best.succeeded + best.failed) best = longer;
   }
-  return best;
+  // The runs of a new job would all fall into the last bar of a day.
+  if (toMs(best.until) - toMs(job.created_at) > NEW_MS) return best;
+  const young = await readPeriod(job.created_at);
+  return young.succeeded + young.failed < best.succeeded + best.failed ? best : { ...young, period: PERIODS[0][0] };
 }
 
 /** @param {Api.JobView} job @param {Durations | Problem} result @param {Api.RevisionList | Problem} list */

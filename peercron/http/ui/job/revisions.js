@@ -16,7 +16,9 @@ const BRIEF_ROWS = 4;
 
 /** @param {Api.JobView} job @param {Api.RevisionList | Problem} result @param {boolean} isBrief */
 export function revisionsCard(job, result, isBrief) {
-  const end = isBrief && h("a", { class: "link", href: href("job", job.key, { tab: "revisions" }) }, "Compare");
+  const hasOthers = job.revision_number > 1;
+  const end =
+    isBrief && hasOthers && h("a", { class: "link", href: href("job", job.key, { tab: "revisions" }) }, "Compare");
   const content = loaded(result, ({ revisions }) => {
     const items = revisions.slice(0, isBrief ? BRIEF_ROWS : undefined).map((each) => item(job, each, isBrief));
     return h("ul", { class: "items revisions" }, items);
