@@ -10,7 +10,8 @@ import click
 
 from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.options import Options, common, options_of
-from peercron.cli.output import print_message, print_record, print_rows, uses_colors
+from peercron.cli.output import fitted, print_message, print_record, print_rows, uses_colors
+from peercron.text.control_characters import printable
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -68,11 +69,11 @@ def doctor() -> int:
 
 def _print_findings(options: Options, findings: list[FindingView]) -> None:
     for finding in findings:
-        severity = f"{finding['severity']:<8}"
-        if uses_colors(options):
-            severity = click.style(severity, fg=_COLORS.get(finding["severity"]), bold=True)
+        severity = finding["severity"]
         check = f"  [{finding['check']}]" if options.output == "wide" else ""
-        print_message(options, f"{severity}  {finding['where']}: {finding['what']}{check}")
+        text = fitted(printable(f"{severity:<8}  {finding['where']}: {finding['what']}{check}", keep="\n"), options)
+        styled = click.style(severity, fg=_COLORS.get(severity), bold=True)
+        click.echo(styled + text.removeprefix(severity), color=uses_colors(options))
         print_message(options, f"          → {finding['advice']}")
 
 

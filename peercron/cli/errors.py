@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import click
 
 from peercron.cli.options import Options
-from peercron.cli.output import print_line
+from peercron.cli.output import fitted, print_line
 from peercron.errors import ConfigError, PeercronError, Refused
 
 OK = 0
@@ -103,6 +103,6 @@ def print_error(error: PeercronError, options: Options) -> None:
     for line in error.message.splitlines():
         print_line(f"peercron: {line}", err=True)
     if advice := _advice(error, options):
-        click.echo(f"  {advice}", err=True)
+        click.echo(fitted(f"  {advice}", options, err=True, indent=2), err=True)
     if options.verbose and error.__cause__ is not None:
         print_line(f"  {type(error.__cause__).__name__}: {error.__cause__}", err=True)

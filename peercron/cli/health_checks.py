@@ -9,6 +9,7 @@ import click
 from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import Column, format_instant, print_message, print_rows, short_name
+from peercron.cli.terminal.job_output import plain_reason
 
 if TYPE_CHECKING:
     from peercron.api.health_checks import Health, HealthList
@@ -36,8 +37,8 @@ def _columns(options: Options) -> tuple[Column[Health], ...]:
         Column("NODE", lambda row: row["node"]),
         Column("CHECK", lambda row: row["check"]),
         Column("RESULT", _verdict),
-        Column("SINCE", lambda row: format_instant(row["since"], options)),
-        Column("WHY", lambda row: row["reason"].partition(": ")[2]),
+        Column("SINCE", lambda row: format_instant(row["since"], options), priority=2),
+        Column("WHY", lambda row: plain_reason(row["reason"].partition(": ")[2]), below=True),
         Column("OBSERVERS", _observers, wide=True),
     )
 

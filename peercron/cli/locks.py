@@ -49,10 +49,10 @@ def list_locks(namespace: str | None) -> None:
     )
     columns: tuple[Column[LockView], ...] = (
         Column("LOCK", _name),
-        Column("KIND", _kind),
+        Column("KIND", _kind, priority=2),
         Column("HELD BY", _holders),
-        Column("TOKEN", lambda row: str(max((holder["token"] for holder in row["holders"]), default="–"))),
-        Column("WAITING", lambda row: str(row["waiting"])),
+        Column("TOKEN", lambda row: str(max((holder["token"] for holder in row["holders"]), default="–")), priority=3),
+        Column("WAITING", lambda row: str(row["waiting"]), priority=1),
         Column(
             "SINCE",
             lambda row: format_instant(row["holders"][0]["since"] if row["holders"] else None, options),

@@ -53,18 +53,18 @@ def running_text(row: Row) -> str:
 #: Columns of `member list`. `peercron status` also uses them, and `peercron top` uses some of them.
 COLUMNS: tuple[Column[MemberView], ...] = (
     Column("NODE", lambda row: _text(row["name"])),
-    Column("ADDRESS", lambda row: _text(row["address"])),
+    Column("ADDRESS", lambda row: _text(row["address"]), priority=2),
     Column("HTTP", lambda row: _text(row.get("http")), wide=True),
-    Column("DC", lambda row: _text(row.get("dc"))),
-    Column("ROLE", lambda row: _text(row["role"])),
+    Column("DC", lambda row: _text(row.get("dc")), priority=5),
+    Column("ROLE", lambda row: _text(row["role"]), priority=1),
     Column("STATE", _state),
-    Column("APPLIED", lambda row: _text(row.get("applied"))),
-    Column("BEHIND", lambda row: _text(row.get("behind"))),
-    Column("RTT", lambda row: _text(row.get("rtt_ms"), " ms")),
-    Column("CLOCK", lambda row: _text(row.get("clock_ms"), " ms", signed=True)),
-    Column("RUNNING", running_text),
+    Column("APPLIED", lambda row: _text(row.get("applied")), priority=6),
+    Column("BEHIND", lambda row: _text(row.get("behind")), priority=1),
+    Column("RTT", lambda row: _text(row.get("rtt_ms"), " ms"), priority=4),
+    Column("CLOCK", lambda row: _text(row.get("clock_ms"), " ms", signed=True), priority=4),
+    Column("RUNNING", running_text, priority=1),
     Column("DISK", _disk, wide=True),
-    Column("VERSION", lambda row: _text(row.get("version"))),
+    Column("VERSION", lambda row: _text(row.get("version")), priority=3),
     Column("LEVEL", lambda row: _text(row.get("level")), wide=True),
 )
 

@@ -8,36 +8,47 @@ import os
 import shlex
 import shutil
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from itertools import chain
-from typing import Any, Final, Generic, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
 import click
 
 from peercron.cli.options import Options
+from peercron.cli.terminal.lines import wrap
+from peercron.cli.terminal.tables import Column as Column
+from peercron.cli.terminal.tables import Layout, Line, lay_out
 from peercron.text.control_characters import printable
 
 Row = Mapping[str, Any]
 R = TypeVar("R", bound=Mapping[str, object])
-R_contra = TypeVar("R_contra", bound=Mapping[str, object], contravariant=True)
-#: The smallest width to which a column is cut, in characters.
-NARROWEST: Final = 8
+#: Text beside a label is never wrapped to fewer cells.
+WRAPPED_WIDTH_MIN: Final = 24
 
 
-@dataclass(frozen=True, slots=True)
-class Column(Generic[R_contra]):
-    """A column of a table: its title, and a function that returns a row's text. `wide`: shown only with -o wide."""
+def terminal_width(options: Options, *, err: bool = False) -> int:
+    """Return the number of cells that a line may take. 0: any number, as in a pipe or with -o wide."""
+    is_fitted = (sys.stderr if err else sys.stdout).isatty() and options.output != "wide"
+    return shutil.get_terminal_size().columns if is_fitted else 0
 
-    title: str
-    text: Callable[[R_contra], str]
-    wide: bool = False
+
+def fitted(text: str, options: Options, *, err: bool = False, indent: int | None = None) -> str:
+    """Wrap each line of a printable text to the terminal, if there is one."""
+    width = terminal_width(options, err=err)
+    return "\n".join(part for line in text.split("\n") for part in wrap(line, width, indent)) if width else text
 
 
 def print_line(text: str, *, err: bool = False) -> None:
-    """Print exactly one line. Line ends and control characters in the text are escaped."""
-    click.echo(printable(text), err=err)
+    """Print one line, which is wrapped on a terminal. Line ends and control characters in the text are escaped."""
+    context = click.get_current_context(silent=True)
+    options = context.find_object(Options) if context is not None else None
+    click.echo(fitted(printable(text), options or Options(), err=err), err=err)
+
+
+def print_data_line(text: str) -> None:
+    """Print exactly one line, also on a terminal. Line ends and control characters in the text are escaped."""
+    click.echo(printable(text))
 
 
 def print_rows(options: Options, rows: Sequence[R], columns: Sequence[Column[R]], name: str = "name") -> None:
@@ -61,12 +72,9 @@ def print_pages(
             _print_lines(map(json.dumps, rows) for rows in pages)
         case "name":
             _print_lines((str(_name(row, name)) for row in rows) for rows in pages)
-        case form:
-            shown = [column for column in columns if form == "wide" or not column.wide]
+        case _:
             with _pager():
-                table = TablePrinter([column.title for column in shown], options)
-                for rows in pages:
-                    table.print([[column.text(row) for column in shown] for row in rows])
+                print_table(options, pages, columns)
 
 
 @contextmanager
@@ -156,78 +164,70 @@ def print_record(options: Options, row: Row, lines: Sequence[tuple[str, str]], n
             width = max((len(label) for label, text in lines if text), default=0)
             for label, text in lines:
                 if text:
-                    indented = printable(text, keep="\n\t").replace("\n", "\n" + " " * (width + 2))
-                    click.echo(f"{label:<{width}}  {indented}")
+                    first, *others = printable(text, keep="\n\t").split("\n")
+                    for line in (f"{label:<{width}}  {first}", *(" " * (width + 2) + each for each in others)):
+                        shown = line.expandtabs() if terminal_width(options) else line
+                        click.echo(fitted(shown, options, indent=width + 2))
 
 
 def wrapped(text: str, indent: int) -> str:
     """Break a text into lines that fit the terminal beside `indent` columns. Its own line ends are escaped."""
     import textwrap
 
-    width = max(shutil.get_terminal_size().columns - indent, 3 * NARROWEST)
+    width = max(shutil.get_terminal_size().columns - indent, WRAPPED_WIDTH_MIN)
     return textwrap.fill(printable(text), width, break_on_hyphens=False, break_long_words=False)
 
 
-def print_table(titles: Sequence[str], rows: Sequence[Sequence[str]], options: Options, whole: str = "") -> None:
-    """Print aligned columns, with colors if they are enabled. `whole` is the title of a column that is never cut."""
-    TablePrinter(titles, options, whole).print(rows)
+def print_table(options: Options, pages: Iterable[Sequence[R]], columns: Sequence[Column[R]]) -> None:
+    """Print aligned columns page by page, with colors if they are enabled. On a terminal, they fit its width."""
+    shown = [column for column in columns if options.output == "wide" or not column.wide]
+    cells = ([[printable(column.text(row)) for column in shown] for row in rows] for rows in pages)
+    if room := terminal_width(options):
+        _print_fitted_table(options, cells, shown, room)
+    else:
+        _print_whole_table(options, cells, [column.title for column in shown])
 
 
-class TablePrinter:
-    """Prints a table part by part, with the titles above the first part. Later parts can widen the columns.
-
-    On a terminal, long cells are cut so that each row fits on a line, if possible. With -o wide, no cell is cut.
-    """
-
-    def __init__(self, titles: Sequence[str], options: Options, whole: str = "") -> None:
-        self._titles, self._whole, self._colored = titles, whole, uses_colors(options)
-        self._room = shutil.get_terminal_size().columns if sys.stdout.isatty() and options.output != "wide" else 0
-        self._widths = [len(title) for title in titles]
-        self._begun = False
-
-    def print(self, rows: Sequence[Sequence[str]]) -> None:
-        """Print the next rows."""
-        rows = [[printable(text) for text in row] for row in rows]
-        self._widths = [
-            max(width, *map(len, column)) for width, column in zip(self._widths, zip(*rows, strict=True), strict=False)
-        ] or self._widths
-        titles, self._begun = (() if self._begun else (self._titles,)), True
-        widths = self._widths
-        if self._room:
-            kept = self._titles.index(self._whole) if self._whole else None
-            widths = fitted(self._widths, self._room, kept)
-        rows = [[_cut(text, width) for text, width in zip(row, widths, strict=True)] for row in rows]
-        if self._colored:
-            _print_colored_table(self._titles, rows, widths, show_titles=bool(titles))
-            return
-        lines = [
-            "  ".join(text.ljust(width) for text, width in zip(row, widths, strict=True)).rstrip()
-            for row in (*titles, *rows)
-        ]
-        _print_lines((lines,))
+def _print_whole_table(options: Options, pages: Iterable[list[list[str]]], titles: Sequence[str]) -> None:
+    """Print each row as one line. Later pages can widen the columns."""
+    widths = [len(title) for title in titles]
+    for number, rows in enumerate(pages):
+        widths = [max([width, *(len(row[n]) for row in rows)]) for n, width in enumerate(widths)]
+        if uses_colors(options):
+            _print_colored_table(titles, rows, widths, show_titles=not number)
+        else:
+            lines = rows if number else [titles, *rows]
+            _print_lines((("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines),))
 
 
-def fitted(widths: Sequence[int], room: int, kept: int | None = None) -> list[int]:
-    """Shrink the column widths until a row fits into `room` characters, if possible. Returns the new widths.
+def _print_fitted_table(
+    options: Options, pages: Iterable[list[list[str]]], columns: Sequence[Column[R]], room: int
+) -> None:
+    """Print a table within `room` cells, and say what is missing. A page with another layout repeats the titles."""
+    colored = uses_colors(options)
+    last: Layout | None = None
+    dropped: dict[str, None] = {}
+    is_cut = False
+    for rows in filter(None, pages):
+        layout = lay_out(columns, rows, room)
+        if layout != last:
+            _print_spans(layout.titles(), colored=colored, bold=True)
+        _print_spans([line for row in rows for line in layout.lines(row)], colored=colored)
+        last, is_cut = layout, is_cut or any(map(layout.cuts, rows))
+        dropped |= dict.fromkeys(layout.dropped)
+    if last is None:
+        _print_spans(lay_out(columns, (), room).titles(), colored=colored, bold=True)
+    if (dropped or is_cut) and not options.quiet:
+        note = f"-o wide has the rest: {', '.join([*dropped, *['the whole of each cell'] * is_cut])}"
+        click.secho(fitted(note, options), dim=True, color=colored)
 
-    The widest columns are cut first. The first column has the names, so it is cut only if nothing else helps. The
-    column with the index `kept` is never cut.
 
-    >>> fitted([20, 30, 9], 50), fitted([60, 30, 9], 50), fitted([5, 6], 50)
-    ([20, 17, 9], [30, 8, 8], [5, 6])
-    """
-    found = list(widths)
-    for columns in ([n for n in range(1, len(found)) if n != kept], [0]):
-        while sum(found) + 2 * (len(found) - 1) > room:
-            widest = max(columns, key=found.__getitem__, default=0)
-            if not columns or found[widest] <= NARROWEST:
-                break
-            found[widest] -= 1
-    return found
+def _print_spans(lines: Iterable[Line], *, colored: bool, bold: bool = False) -> None:
+    def styled(text: str, cell: str) -> str:
+        style = "bold" if bold else style_of(cell)
+        return click.style(text, **_CLICK_STYLES[style]) if colored and style else text
 
-
-def _cut(text: str, width: int) -> str:
-    return text if len(text) <= width else f"{text[: width - 1]}…"
+    click.echo("\n".join("".join(styled(*span) for span in line) for line in lines), color=colored)
 
 
 def _print_colored_table(
@@ -264,6 +264,12 @@ _BAD = (
     "workers lost",
 )
 _DIM = ("paused", "skipped", "cancelled", "unknown", "–")
+_CLICK_STYLES: Final[Mapping[str, Mapping[str, Any]]] = {
+    "green": {"fg": "green"},
+    "red": {"fg": "red"},
+    "dim": {"dim": True},
+    "bold": {"bold": True},
+}
 
 
 def style_of(text: str) -> str:
@@ -289,7 +295,7 @@ def uses_colors(options: Options) -> bool:
 def print_message(options: Options, text: str) -> None:
     """Print a message. Prints nothing with --quiet and in formats for programs."""
     if options.for_people:
-        click.echo(printable(text, keep="\n"))
+        click.echo(fitted(printable(text, keep="\n"), options))
 
 
 def print_result(options: Options, row: Row, text: str, name: str = "name") -> None:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _COLUMNS: tuple[Column[Pool], ...] = (
     Column("SIZE", lambda row: str(row["size"])),
     Column("USED", lambda row: str(row["used"])),
-    Column("WAITING", lambda row: str(len(row["waiting"]))),
+    Column("WAITING", lambda row: str(len(row["waiting"])), priority=1),
     Column("NEXT", lambda row: row["waiting"][0] if row["waiting"] else "–", wide=True),
 )
 pool = table_group(

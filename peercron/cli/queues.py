@@ -69,10 +69,10 @@ def list_queues(namespace: str | None) -> None:
     columns: tuple[Column[QueueView], ...] = (
         Column("QUEUE", lambda row: short_name(f"{row['namespace']}/{row['name']}")),
         Column("ITEMS", lambda row: str(row["items"])),
-        Column("READY", lambda row: str(row["ready"])),
-        Column("DELAYED", lambda row: str(row["delayed"])),
-        Column("IN FLIGHT", lambda row: str(row["in_flight"])),
-        Column("DEAD", lambda row: str(row["dead"])),
+        Column("READY", lambda row: str(row["ready"]), priority=1),
+        Column("DELAYED", lambda row: str(row["delayed"]), priority=3),
+        Column("IN FLIGHT", lambda row: str(row["in_flight"]), priority=2),
+        Column("DEAD", lambda row: str(row["dead"]), priority=1),
         Column("BEHIND", lambda row: str(row["behind"]), wide=True),
         Column("VISIBILITY", lambda row: row["visibility"], wide=True),
         Column("MAX ATTEMPTS", lambda row: str(row["max_attempts"] or "–"), wide=True),
@@ -200,17 +200,17 @@ def _payload_text(row: ItemView) -> str:
 
 _ITEM_COLUMNS: tuple[Column[ItemView], ...] = (
     Column("ITEM", lambda row: str(row["id"])),
-    Column("ATTEMPT", lambda row: str(row["attempts"])),
+    Column("ATTEMPT", lambda row: str(row["attempts"]), priority=2),
     Column("PRIORITY", lambda row: str(row["priority"]), wide=True),
     Column("GROUP", lambda row: row["group"] or "–", wide=True),
     Column("KEY", lambda row: row["key"] or "–", wide=True),
-    Column("PAYLOAD", _payload_text),
+    Column("PAYLOAD", _payload_text, min_width=30),
 )
 _PEEK_COLUMNS: tuple[Column[PeekedItem], ...] = (
     *_ITEM_COLUMNS[:1],
     Column("STATE", lambda row: row["state"]),
     *_ITEM_COLUMNS[1:-1],
-    Column("PUT", lambda row: format_instant(row["put_at"], options_of())),
+    Column("PUT", lambda row: format_instant(row["put_at"], options_of()), priority=3),
     Column("REASON", lambda row: row["reason"] or "–", wide=True),
     *_ITEM_COLUMNS[-1:],
 )

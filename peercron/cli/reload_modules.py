@@ -23,8 +23,8 @@ ANSWER_S = 100.0
 COLUMNS: tuple[Column[_Row], ...] = (
     Column("NODE", lambda row: row["node"]),
     Column("MODULE", lambda row: row["module"] or "–"),
-    Column("JOBS", lambda row: "–" if row["problem"] else str(row["jobs"])),
-    Column("RESULT", lambda row: row["problem"] or "imported"),
+    Column("JOBS", lambda row: "–" if row["problem"] else str(row["jobs"]), priority=1),
+    Column("RESULT", lambda row: row["problem"] or "imported", below=True),
 )
 
 

@@ -12,6 +12,7 @@ from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_pages, short_duration, wrapped
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_path
+from peercron.cli.terminal.job_output import plain_reason
 from peercron.core.views.shard_lines import SHARDS_TOLD_MAX, counts_line, failed_count, group_lines
 
 if TYPE_CHECKING:
@@ -59,13 +60,17 @@ def _state(shard: ShardView) -> str:
     return "disconnected" if shard["attempt"] and shard["attempt"].get("disconnected") else shard["state"]
 
 
+def _why(shard: ShardView) -> str:
+    return plain_reason(": ".join(filter(None, (shard["reason"], shard.get("error"))))) or "–"
+
+
 _COLUMNS: tuple[Column[ShardView], ...] = (
     Column("SHARD", lambda row: row["id"]),
     Column("NODE", lambda row: row["node"] or "–"),
     Column("STATE", _state),
     Column("ATTEMPTS", lambda row: str(row["attempt"]["n"] if row["attempt"] else 0), wide=True),
-    Column("TOOK", _took),
-    Column("WHY", lambda row: ": ".join(filter(None, (row["reason"], row.get("error")))) or "–"),
+    Column("TOOK", _took, priority=2),
+    Column("WHY", _why, below=True),
 )
 
 

@@ -22,11 +22,13 @@ from peercron.cli.output import (
     printed_rows,
     short_duration,
     short_name,
+    terminal_width,
     wrapped,
 )
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_parameters, run_path
 from peercron.cli.run_shards import LABEL_WIDTH, cause_lines, shards, summary_lines, summary_of_large
+from peercron.cli.terminal.job_output import plain_output
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -98,12 +100,12 @@ def run_columns(options: Options) -> tuple[Column[RunView], ...]:
     return (
         Column("RUN", lambda row: row["id"]),
         Column("JOB", lambda row: short_name(row["job"])),
-        Column("SLOT", lambda row: format_instant(row["scheduled_for"], options)),
+        Column("SLOT", lambda row: format_instant(row["scheduled_for"], options), priority=1),
         Column("STATE", _state),
-        Column("NODE", _node),
-        Column("ATTEMPTS", lambda row: str(_count_attempts(row))),
-        Column("TOOK", _took),
-        Column("EXIT", _exit_code),
+        Column("NODE", _node, priority=3),
+        Column("ATTEMPTS", lambda row: str(_count_attempts(row)), priority=5),
+        Column("TOOK", _took, priority=2),
+        Column("EXIT", _exit_code, priority=4),
         Column("FINISHED", lambda row: format_instant(row["finished_at"], options), wide=True),
         Column("FLOW", lambda row: row.get("flow") or "–", wide=True),
         Column("REASON", lambda row: row["reason"] or "–", wide=True),
@@ -169,16 +171,16 @@ def show(run_id: str) -> None:
         ("payload", _payload(row.get("payload"))),
         ("state", _state(row)),
         ("mode", row["mode"] or ""),
-        ("reason", wrapped(row["reason"], LABEL_WIDTH) if summary_of_large(row) else _fitted(row["reason"] or "")),
+        ("reason", wrapped(row["reason"], LABEL_WIDTH) if summary_of_large(row) else row["reason"] or ""),
         ("flow", row.get("flow") or ""),
         ("item", f"{row['item'] or 'a removed item'} of queue {row['queue']}" if "queue" in row else ""),
         ("not before", row["not_before"] or ""),
         ("finished", row["finished_at"] or ""),
         ("checkpoint", counted(row["checkpoint_bytes"], "byte") if row.get("checkpoint_bytes") else ""),
-        *((f"attempt {attempt['n']}", _fitted(_attempt(attempt))) for attempt in row["attempts"]),
+        *((f"attempt {attempt['n']}", _attempt(attempt)) for attempt in row["attempts"]),
         *_shard_lines(row),
         ("contenders", ", ".join(row.get("asked", ()))),
-        ("output", row["output_tail"].rstrip()),
+        ("output", (plain_output(row["output_tail"]) if terminal_width(options) else row["output_tail"]).rstrip()),
     ]
     print_record(options, row, lines, name="id")
 
@@ -187,18 +189,13 @@ def _shard_lines(row: RunView) -> list[tuple[str, str]]:
     if summary := summary_of_large(row):
         return summary_lines(row, summary)
     lines = [
-        *((f"shard {shard['n']}", _fitted(_shard(shard))) for shard in row.get("shards", ())),
+        *((f"shard {shard['n']}", _shard(shard)) for shard in row.get("shards", ())),
         *(("left out", f"{node['node']}  ({node['reason']})") for node in row.get("absent", ())),
     ]
     summary = row.get("shard_summary")
     if summary and summary["failures"] and row["mode"] == "parallel":
         lines += cause_lines(row, {**summary, "left_out": 0, "left_out_reasons": []})  # these nodes are listed above
     return lines
-
-
-def _fitted(text: str) -> str:
-    """Wrap a text for a terminal. A pipe gets it on one line."""
-    return wrapped(text, LABEL_WIDTH) if sys.stdout.isatty() else text
 
 
 def _payload(payload: PayloadView | None) -> str:

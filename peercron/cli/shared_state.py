@@ -12,7 +12,7 @@ import click
 
 from peercron.cli.errors import conflict_advice
 from peercron.cli.options import common, duration, options_of
-from peercron.cli.output import Column, print_line, print_pages, print_record, print_result
+from peercron.cli.output import Column, print_data_line, print_pages, print_record, print_result
 from peercron.cli.pagination import pages
 from peercron.cli.resumed_streams import watch_keys
 from peercron.cli.route_paths import key_path
@@ -139,8 +139,8 @@ def list_keys(namespace: str, prefix: str) -> None:
     )
     columns: tuple[Column[KeyEntry], ...] = (
         Column("KEY", lambda row: row["key"]),
-        Column("SIZE", lambda row: str(row["size"])),
-        Column("REVISION", lambda row: str(row["revision"])),
+        Column("SIZE", lambda row: str(row["size"]), priority=1),
+        Column("REVISION", lambda row: str(row["revision"]), priority=2),
     )
     print_pages(options, listed, columns, name="key")
 
@@ -159,7 +159,7 @@ def watch(namespace: str, prefix: str, after: int | None, count: int | None) -> 
     options = options_of()
     for change in islice(watch_keys(options.connection(), namespace, prefix, after), count):
         if options.output in ("table", "wide"):
-            print_line(f"{change['revision']}  {change['key']}  {_new_value(change)}")
+            print_data_line(f"{change['revision']}  {change['key']}  {_new_value(change)}")
         else:
             click.echo(change["key"] if options.output == "name" else json.dumps(change))
 

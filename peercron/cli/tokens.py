@@ -140,8 +140,8 @@ def list_tokens(secret_file: str | None, cluster: str) -> None:
     columns: tuple[Column[TokenView], ...] = (
         Column("TOKEN", lambda row: row["name"]),
         Column("SCOPES", lambda row: ",".join(row["scopes"]) + _group(row)),
-        Column("CREATED", lambda row: format_instant(row["created_at"], options)),
-        Column("EXPIRES", lambda row: _expiry(row, options)),
+        Column("CREATED", lambda row: format_instant(row["created_at"], options), priority=2),
+        Column("EXPIRES", lambda row: _expiry(row, options), priority=1),
     )
     print_rows(options, listed["tokens"], columns)
 

@@ -62,10 +62,10 @@ GROUP_COLUMNS: Final[tuple[Column[WorkerGroup], ...]] = (
     Column("GROUP", lambda row: row["name"]),
     Column("ONLINE", lambda row: f"{row['online']}/{row['total']}"),
     Column("LOST", lambda row: str(row["lost"] or "–")),
-    Column("STOPPED", lambda row: str(row["stopped"] or "–")),
-    Column("DRAINED", lambda row: str(row["drained"] or "–")),
-    Column("RUNNING", running_text),
-    Column("VERSION", _versions),
+    Column("STOPPED", lambda row: str(row["stopped"] or "–"), priority=3),
+    Column("DRAINED", lambda row: str(row["drained"] or "–"), priority=2),
+    Column("RUNNING", running_text, priority=1),
+    Column("VERSION", _versions, priority=4),
 )
 
 
@@ -163,11 +163,11 @@ def _print_lost(options: Options, summary: WorkerSummary) -> None:
 def _columns(options: Options) -> tuple[Column[WorkerView], ...]:
     return (
         Column("WORKER", lambda row: row["name"]),
-        Column("GROUP", lambda row: row["group"]),
+        Column("GROUP", lambda row: row["group"], priority=1),
         Column("STATE", _state),
-        Column("SINCE", lambda row: format_instant(row["since"], options)),
-        Column("RUNNING", running_text),
-        Column("VERSION", lambda row: row["version"] or "–"),
+        Column("SINCE", lambda row: format_instant(row["since"], options), priority=1),
+        Column("RUNNING", running_text, priority=1),
+        Column("VERSION", lambda row: row["version"] or "–", priority=4),
         Column("DC", lambda row: row["dc"] or "–", wide=True),
         Column("TOKEN", lambda row: row["token"], wide=True),
         Column("TAGS", lambda row: _tags(row) or "–", wide=True),

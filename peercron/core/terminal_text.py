@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections.abc import Iterator
+from itertools import groupby
 from typing import Final
 
 #: A title, a hyperlink or an image that is longer, or that its line does not terminate, is shown as text.
@@ -30,6 +31,8 @@ _TOKEN: Final = re.compile(
     re.DOTALL,
 )
 _COLOUR: Final = re.compile(r"\x1b\[[0-9;:]{0,256}m")
+#: Encloses the number of a cell's colour. No text has this character, because it is a control character.
+_MARK: Final = "\0"
 _NUMBERS: Final = re.compile("([0-9]*)[0-9;]*")
 #: These leave the row. So does the start of a string that is shown as text, which must not overwrite anything.
 _LEAVING: Final = frozenset({"\v", "\f", *(f"\x1b{final}" for final in "8DEMc]PX^_")})
@@ -46,10 +49,36 @@ def shown_line(line: str) -> str:
     # Most lines have only colours. A sequence that is not complete leaves its ESC behind, and takes the long way.
     if not _CONTROL.search(plain := _COLOUR.sub("", line)):
         return plain.rstrip(" ")
+    return _played(line)
+
+
+def coloured_line(line: str) -> tuple[list[str], list[tuple[int, str]]]:
+    r"""Return the SGR sequences of a line, and its `shown_line` in parts: (number of sequences in effect, text).
+
+    >>> coloured_line("10 % done\r\x1b[31m20\x1b[m")
+    (['\x1b[31m', '\x1b[m'], [(1, '20'), (0, ' % done')])
+    """
+    if not _COLOUR.search(line):
+        return [], [(0, shown_line(line))]
+    sequences: list[str] = []
+    first, *marked = _played(line, sequences).split(_MARK)
+    parts = groupby(zip(marked[::2], marked[1::2], strict=True), key=lambda part: int(part[0]))
+    return sequences, [(0, first)] * bool(first) + [(n, "".join(text for _, text in same)) for n, same in parts]
+
+
+def printed_text(line: str) -> str:
+    """Return all that a line prints, also what is overwritten. Of the control characters, tabs and line ends stay."""
+    return "".join(token[0] for token in _TOKEN.finditer(line) if token["text"] or token[0] in ("\t", "\n", "\r"))
+
+
+def _played(line: str, sequences: list[str] | None = None) -> str:
+    """Return the text that a line shows. If `sequences` is given, it collects the colours, and cells get marks."""
     screen = _Line()
     for token in _TOKEN.finditer(line):
         if token["text"]:
-            screen.write(token["text"])
+            screen.write(token["text"], "" if sequences is None else f"{_MARK}{len(sequences)}{_MARK}")
+        elif sequences is not None and _COLOUR.fullmatch(token[0]):
+            sequences.append(token[0])
         elif token["command"]:
             if numbers := _NUMBERS.fullmatch(token["parameters"]):
                 screen.obey(token["command"], int(numbers[1] or 0))
@@ -94,17 +123,17 @@ class _Line:
         self._leave_row()
         return "\n".join(self._rows)
 
-    def write(self, text: str) -> None:
+    def write(self, text: str, mark: str) -> None:
         cells = self._cells
         cells += " " * (self._column - len(cells))
-        if text.isascii():
+        if text.isascii() and not mark:
             cells[self._column : self._column + len(text)] = text
             self._column += len(text)
         else:
             for character in text:
                 columns = _columns_of(character)
                 if columns or not self._column:
-                    cells[self._column : self._column + (columns or 1)] = (character, "")[: columns or 1]
+                    cells[self._column : self._column + (columns or 1)] = (mark + character, "")[: columns or 1]
                     self._column += columns or 1
                 else:
                     cells[self._column - 1] += character

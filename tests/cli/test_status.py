@@ -62,10 +62,11 @@ def test_health_is_shown_with_the_job_and_with_the_nodes(shell: Shell, tmp_path:
     assert "–" in shell("status", "-o", "wide").stdout
     shell.ok("apply", "-f", str(file))
     uid = shell.json("job", "show", "a")["uid"]
-    assert "health of n1  port unknown: no result from node n1 yet, x unknown" in shell.ok("job", "show", "a")
+    shown = " ".join(shell.ok("job", "show", "a").split())
+    assert "health of n1 port unknown: no result from node n1 yet, x unknown" in shown
     reports = [HealthReport(uid, name, "id-n1", well, "refused") for name, well in (("port", False), ("x", True))]
     shell.node_does(shell.node.do(ReportHealth("id-n1", 1, tuple(reports))))
-    assert "health of n1  port failed: refused" in shell.ok("job", "show", "a")
+    assert "health of n1 port failed: refused" in " ".join(shell.ok("job", "show", "a").split())
     wide = shell("status", "-o", "wide").stdout
     assert "CHECKS" in wide
     assert "a/port failed: refused" in wide

@@ -7,6 +7,7 @@ import io
 import json
 import os
 import pty
+import random
 import select
 import signal
 import struct
@@ -18,13 +19,16 @@ from contextlib import contextmanager
 from typing import Any
 
 import aiohttp
+import pyte
 import pytest
 from rich.console import Console, RenderableType
 
 from peercron.cli.options import Options
 from peercron.cli.top.command import OverviewSource
-from peercron.cli.top.job_list import JobList
+from peercron.cli.top.job_list import JobList, View
+from peercron.cli.top.job_output import output_rows
 from peercron.cli.top.screen import draw, draw_jobs, draw_to_fit
+from peercron.core.terminal_text import shown_line
 from peercron.errors import Unreachable
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING, REFUSING_TOO
@@ -232,3 +236,73 @@ def test_without_jobs_no_key_begins_a_hidden_search(shell: Shell) -> None:
 
 def test_the_name_of_the_overview_is_that_of_the_cluster(shell: Shell) -> None:
     assert shell.ok("top", "-o", "name") == shell.json("status")["cluster"] + "\n"
+
+
+def until_shown(end: int, stream: pyte.ByteStream, wanted: str) -> None:
+    """Feed the terminal until it shows `wanted`."""
+    for _ in range(READS_MAX):
+        if any(wanted in line for line in stream.listener.display):
+            return
+        assert select.select([end], [], [], SEEN_S)[0], stream.listener.display
+        stream.feed(os.read(end, 65_536))
+    pytest.fail(f"{wanted!r} is not among {stream.listener.display}")
+
+
+def test_a_live_screen_shows_its_keys_and_the_colors_of_an_output(shell: Shell) -> None:
+    shell.ok("job", "add", "a", "--shell", "true")
+    output = "\x1b]0;title\x07\x1b[2J10 %\r\x1b[31mred\x1b[K\nstill\x1b(B\x1b[m \x1b[8m[/plain]\x07\x9b\n"
+    shell.node_does(shell.node.finish_attempt(shell.json("job", "run", "a")["id"], output, 1))
+    screen = pyte.Screen(*SIZE)
+    stream = pyte.ByteStream(screen)
+    with terminal(shell.url) as (_, end):
+        until_shown(end, stream, "? keys")
+        os.write(end, b"?")
+        until_shown(end, stream, "pause or resume the job")
+        os.write(end, b"ql")
+        until_shown(end, stream, "q back")
+    assert [line.rstrip() for line in screen.display[4:6]] == ["red", "still [/plain]"]
+    assert [screen.buffer[row][column].fg for row, column in ((4, 0), (5, 0), (5, 7))] == ["red", "red", "default"]
+    assert screen.title == ""
+
+
+def test_a_question_mark_is_a_letter_in_a_search_and_shows_the_keys_elsewhere(busy: Shell) -> None:
+    view = View(job_list(busy))
+    for key in ("/", "?", "q", "enter"):
+        view.press(key, 20)
+    assert (view.jobs.search, view.shows_keys, view.is_closed) == ("?q", False, False)
+    for key in ("tab", "?"):
+        view.press(key, 20)
+    assert view.shows_keys
+
+
+@pytest.mark.parametrize("width", [60, 80])
+def test_long_names_stay_whole_and_the_head_is_one_line(busy: Shell, width: int) -> None:
+    names = [f"billing-europe/reconcile-ledger-with-payment-provider-{n:02}" for n in range(12)]
+    jobs, seen = job_list(busy), overview(busy)
+    jobs.rows, jobs.selected = [{**jobs.rows[0], "key": name} for name in names], names[-1]
+    seen["status"] |= {"cluster": "production-europe-west", "leader": "scheduler-01", "paused": True}
+    lines = drawn(draw_jobs(("http://a:8400", seen), jobs, "", width, 24), width)
+    assert (lines[0].endswith("paused"), lines[1], lines[-1].endswith("? keys  q quit")) == (True, "", True)
+    assert len(lines) <= 24
+    assert any(line.startswith(names[-1]) for line in lines)
+    assert all(line.split()[0] in names for line in lines if line.startswith("billing"))
+
+
+def test_random_output_shows_the_text_that_a_log_shows_and_no_control_character() -> None:
+    sequences = [
+        "\x1b[31m",
+        "\x1b[m",
+        "\x1b[38:5m",
+        "\x1b[38;2;999m",
+        "\x1b[48:2::1:2:3m",
+        "\x1b[K",
+        "\x1b[2J",
+        "\x1b[A",
+    ]
+    pieces = [*sequences, "\x1b]0;t\x07", "\x1b", "\x1b[", "\r", "\b", "\t", "\0", "\x9b", "ab", "12", " ", "日本"]
+    console, rng = Console(width=500), random.Random(1)
+    for _ in range(300):
+        line = "".join(rng.choices(pieces, k=12))
+        rows = [row.plain for row in output_rows([line], console)]
+        assert " ".join(rows).split() == shown_line(line).split(), line
+        assert "".join(rows).isprintable(), line

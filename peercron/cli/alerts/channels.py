@@ -26,11 +26,11 @@ def _problem_of(row: ChannelView) -> str:
 
 
 COLUMNS: tuple[Column[ChannelView], ...] = (
-    Column("KIND", lambda row: row["kind"]),
-    Column("TO", lambda row: row["target"] or row["file"]),
-    Column("WAITING", lambda row: str(row["waiting"])),
-    Column("LAST SENT", lambda row: format_instant(row["sent_at"], options_of())),
-    Column("PROBLEM", _problem_of),
+    Column("KIND", lambda row: row["kind"], priority=2),
+    Column("TO", lambda row: row["target"] or row["file"], priority=1, min_width=24),
+    Column("WAITING", lambda row: str(row["waiting"]), priority=1),
+    Column("LAST SENT", lambda row: format_instant(row["sent_at"], options_of()), priority=3),
+    Column("PROBLEM", _problem_of, below=True),
     Column("DIGEST", lambda row: row["digest"] or "–", wide=True),
     Column("QUIET", lambda row: row["quiet"] or "–", wide=True),
     Column("TIME ZONE", lambda row: row["timezone"] or "–", wide=True),

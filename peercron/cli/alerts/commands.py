@@ -9,6 +9,7 @@ import click
 from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.options import common, duration, options_of
 from peercron.cli.output import Column, format_instant, print_message, print_record, print_rows, short_name
+from peercron.cli.terminal.job_output import plain_reason
 
 if TYPE_CHECKING:
     from peercron.api.alerts import Alert, AlertList
@@ -32,10 +33,14 @@ def list_alerts() -> int:
     columns: tuple[Column[Alert], ...] = (
         Column("PROBLEM", lambda row: row["problem"].replace("_", " ")),
         Column("OF", lambda row: short_name(row["subject"])),
-        Column("SINCE", lambda row: format_instant(row["since"], options)),
-        Column("TIMES", lambda row: str(row["count"])),
-        Column("TOLD", lambda row: ",".join([*row["told"], *[f"{name} soon" for name in row["waiting"]]]) or "nobody"),
-        Column("WHY", lambda row: ": ".join(filter(None, [row["reason"], row.get("last_line")])) or "–"),
+        Column("SINCE", lambda row: format_instant(row["since"], options), priority=1),
+        Column("TIMES", lambda row: str(row["count"]), priority=3),
+        Column(
+            "TOLD",
+            lambda row: ",".join([*row["told"], *[f"{name} soon" for name in row["waiting"]]]) or "nobody",
+            priority=2,
+        ),
+        Column("WHY", _why, below=True),
         Column("RUN", lambda row: row["run"] or "–", wide=True),
     )
     print_rows(options, alerts, columns, name="subject")
@@ -45,6 +50,10 @@ def list_alerts() -> int:
     if options.for_people:
         print_message(options, f"alerts about the cluster go to {', '.join(answer['cluster']) or 'nobody'}")
     return DEGRADED if alerts else OK
+
+
+def _why(row: Alert) -> str:
+    return plain_reason(": ".join(filter(None, [row["reason"], row.get("last_line")]))) or "–"
 
 
 @alert.command()

@@ -25,8 +25,8 @@ def _first_days(days: list[str]) -> str:
 
 
 _COLUMNS: tuple[Column[Calendar], ...] = (
-    Column("RULES", lambda row: str(len(row["days"]))),
-    Column("DAYS", lambda row: _first_days(row["days"])),
+    Column("RULES", lambda row: str(len(row["days"])), priority=1),
+    Column("DAYS", lambda row: _first_days(row["days"]), min_width=24),
 )
 calendar = table_group(
     "calendar",

@@ -72,9 +72,9 @@ def list_flows(job_name: str | None, state: str | None, since: str | None, count
         Column("FLOW", lambda row: short_name(row["job"])),
         Column("SLOT", _slot_and_zone),
         Column("STATE", lambda row: row["state"]),
-        Column("STEPS", _counts),
-        Column("TOOK", _took),
-        Column("WHERE IT STANDS", lambda row: row["reason"] or "–"),
+        Column("STEPS", _counts, priority=3),
+        Column("TOOK", _took, priority=2),
+        Column("WHERE IT STANDS", lambda row: row["reason"] or "–", below=True),
         Column("ID", lambda row: row["id"], wide=True),
     )
     rows: list[FlowView] = list(chain.from_iterable(pages(options, "/v1/flows", "flows", filters, most=count)))
@@ -128,10 +128,10 @@ def show(name: str, slot: str | None) -> None:
     columns: tuple[Column[StepView], ...] = (
         Column("STEP", lambda step: short_name(step["job"])),
         Column("STATE", lambda step: step["state"].replace("_", " ")),
-        Column("STARTED", lambda step: _time_of_day(step["started_at"], row["timezone"])),
-        Column("TOOK", _took),
-        Column("NODES", _nodes),
-        Column("RESULT", _result),
+        Column("STARTED", lambda step: _time_of_day(step["started_at"], row["timezone"]), priority=2),
+        Column("TOOK", _took, priority=2),
+        Column("NODES", _nodes, priority=3),
+        Column("RESULT", _result, below=True),
         Column("RUN", lambda step: step["run"] or "–", wide=True),
     )
     print_rows(options, row["steps"], columns)

@@ -11,7 +11,8 @@ from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.history.ended_runs import print_missing
 from peercron.cli.history.since_option import instant_text, local_now, since_option
 from peercron.cli.options import Options, common, options_of
-from peercron.cli.output import print_message, print_record, print_rows, print_table, short_name
+from peercron.cli.output import Column, print_message, print_record, print_rows, print_table, short_name
+from peercron.cli.terminal.job_output import plain_reason
 from peercron.errors import PeercronError
 from peercron.units import counted
 
@@ -21,8 +22,6 @@ if TYPE_CHECKING:
 
 #: Without --since, the report starts at this hour of yesterday.
 EVENING = 18
-#: Title of the column that suggests a command for each problem. This column is never truncated, because users copy it.
-REPAIR = "TO REPAIR IT"
 
 
 @click.command()
@@ -41,17 +40,7 @@ def report(since: str | None) -> int:
     if options.for_people:
         print_message(options, _summary(answer, now))
         if troubles:
-            rows = [
-                [
-                    row["what"].replace("_", " "),
-                    short_name(row["name"]),
-                    local_text(row["at"], now),
-                    _why(row),
-                    row["command"] or "–",
-                ]
-                for row in troubles
-            ]
-            print_table(["WHAT", "NAME", "AT", "WHY", REPAIR], rows, options, whole=REPAIR)
+            print_table(options, (troubles,), _columns(now))
         if sum(row["what"] == "failed" and row["wrong"] for row in troubles) > 1:
             for line in _shared_errors(options, answer["since"]):
                 print_message(options, line)
@@ -69,6 +58,16 @@ def report(since: str | None) -> int:
     return DEGRADED if answer["wrong"] else OK
 
 
+def _columns(now: datetime) -> tuple[Column[ReportTrouble], ...]:
+    return (
+        Column("WHAT", lambda row: row["what"].replace("_", " ")),
+        Column("NAME", lambda row: short_name(row["name"])),
+        Column("AT", lambda row: local_text(row["at"], now), priority=1),
+        Column("WHY", lambda row: plain_reason(_why(row)), below=True),
+        Column("TO REPAIR IT", lambda row: row["command"] or "–", below=True),
+    )
+
+
 def _shared_errors(options: Options, since: str) -> list[str]:
     """Return a line for each error with which several jobs are failing."""
     try:
@@ -80,7 +79,8 @@ def _shared_errors(options: Options, since: str) -> list[str]:
         if problem["job_count"] > 1 and problem["last_line"]:
             names = [short_name(job["key"]) for job in problem["jobs"]]
             named = ", ".join(names) + ", …" * (len(names) < problem["job_count"])
-            lines.append(f"{problem['job_count']} jobs ({named}) fail with the same error: {problem['last_line']}")
+            error = plain_reason(problem["last_line"])
+            lines.append(f"{problem['job_count']} jobs ({named}) fail with the same error: {error}")
     return lines
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from peercron.cli.options import Options
 from peercron.cli.output import Column, Row, format_instant, print_line, print_pages, short_duration, short_name
 from peercron.cli.pagination import pages
+from peercron.cli.terminal.job_output import plain_reason
 
 if TYPE_CHECKING:
     from peercron.api.history import EndedRun, MissingTime
@@ -29,15 +30,15 @@ def history_columns(options: Options) -> tuple[Column[EndedRun], ...]:
     return (
         Column("RUN", lambda row: row["id"]),
         Column("JOB", lambda row: short_name(row["job"])),
-        Column("SLOT", lambda row: format_instant(row["scheduled_for"], options)),
+        Column("SLOT", lambda row: format_instant(row["scheduled_for"], options), priority=1),
         Column("STATE", lambda row: row["state"]),
-        Column("TOOK", lambda row: duration_text(row["took_ms"])),
-        Column("NODES", _nodes),
+        Column("TOOK", lambda row: duration_text(row["took_ms"]), priority=2),
+        Column("NODES", _nodes, priority=3),
         Column("ATTEMPTS", lambda row: str(row["attempts"]), wide=True),
         Column("CPU", lambda row: duration_text(row["cpu_ms"]), wide=True),
         Column("MEMORY", lambda row: bytes_text(row["peak_bytes"]), wide=True),
         Column("FINISHED", lambda row: format_instant(row["finished_at"], options), wide=True),
-        Column("WHY", why_text),
+        Column("WHY", why_text, below=True),
     )
 
 
@@ -48,7 +49,7 @@ def _nodes(row: EndedRun) -> str:
 
 def why_text(row: EndedRun) -> str:
     """Return why a run did not succeed, with the last line of its output."""
-    return ": ".join(filter(None, (row["reason"], row["last_line"]))) or "–"
+    return plain_reason(": ".join(filter(None, (row["reason"], row["last_line"])))) or "–"
 
 
 def duration_text(duration_ms: int | None) -> str:

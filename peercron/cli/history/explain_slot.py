@@ -8,6 +8,7 @@ from peercron.cli.history.ended_runs import print_missing
 from peercron.cli.options import Options
 from peercron.cli.output import print_line, print_record
 from peercron.cli.route_paths import job_path
+from peercron.cli.terminal.job_output import plain_reason
 
 if TYPE_CHECKING:
     from peercron.api.history import SlotExplanation
@@ -18,7 +19,7 @@ def print_slot(options: Options, name: str, at: str) -> None:
     answer: SlotExplanation = options.get(job_path(name, "/slot"), at=at)
     if options.for_people:
         for sentence in answer["why"]:
-            print_line(sentence)
+            print_line(plain_reason(sentence))
     else:
         print_record(options, answer, (), name="job")
     print_missing(answer["missing"], options)

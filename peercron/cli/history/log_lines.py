@@ -10,7 +10,7 @@ import click
 
 from peercron.cli.errors import DEGRADED, NOT_FOUND, OK
 from peercron.cli.options import Options
-from peercron.cli.output import print_line
+from peercron.cli.output import print_data_line, print_line
 from peercron.cli.route_paths import run_path
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ def print_matches(options: Options, run_id: str, attempt: int, numbers: range, t
         matches = [each for each in page["lines"] if line <= each["line"] < numbers.stop]
         for match in matches:
             for row in match.get("text", "").split("\n"):
-                print_line(f"{match['line']}:{row}")
+                print_data_line(f"{match['line']}:{row}")
             attempt, line = page["attempt"], match["line"] + 1
         if page["missing"]:
             print_line(f"incomplete: {page['missing']}; the numbers count only the lines that are known", err=True)

@@ -9,7 +9,8 @@ import click
 from peercron.cli.errors import DEGRADED, NOT_FOUND, OK
 from peercron.cli.history.since_option import since_option
 from peercron.cli.options import common, options_of
-from peercron.cli.output import Column, format_instant, print_line, print_rows, short_name
+from peercron.cli.output import Column, format_instant, print_line, print_rows, short_name, terminal_width
+from peercron.cli.terminal.job_output import plain_reason
 
 if TYPE_CHECKING:
     from peercron.api.history import FoundLine, FoundLines
@@ -40,9 +41,9 @@ def grep(text: str, since: str | None, job: str | None, count: int) -> int:
     answer: FoundLines = options.get("/v1/logs", text=text, since=since, job=job, limit=count)
     columns: tuple[Column[FoundLine], ...] = (
         Column("JOB", lambda row: short_name(row["job"])),
-        Column("SLOT", lambda row: format_instant(row["scheduled_for"] or None, options)),
-        Column("NODE", lambda row: row["node"] or "–"),
-        Column("LINE", lambda row: row["line"]),
+        Column("SLOT", lambda row: format_instant(row["scheduled_for"] or None, options), priority=1),
+        Column("NODE", lambda row: row["node"] or "–", priority=2),
+        Column("LINE", lambda row: plain_reason(row["line"]) if terminal_width(options) else row["line"], below=True),
         Column("RUN", lambda row: row["run"], wide=True),
     )
     if answer["lines"] or not options.for_people:

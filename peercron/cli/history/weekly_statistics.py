@@ -36,12 +36,12 @@ def history(name: str, days: int) -> None:
         Column("WEEK", lambda row: row["week"][:10]),
         Column("RUNS", lambda row: str(row["runs"])),
         Column("FAILED", lambda row: str(row["failed"])),
-        Column("MISSED", lambda row: str(row["missed"])),
+        Column("MISSED", lambda row: str(row["missed"]), priority=1),
         Column("MEDIAN", lambda row: duration_text(row["median_ms"])),
-        Column("P95", lambda row: duration_text(row["p95_ms"])),
-        Column("LONGEST", lambda row: duration_text(row["longest_ms"])),
-        Column("CPU", lambda row: duration_text(row["cpu_ms"])),
-        Column("PEAK MEMORY", lambda row: bytes_text(row["peak_bytes"])),
+        Column("P95", lambda row: duration_text(row["p95_ms"]), priority=2),
+        Column("LONGEST", lambda row: duration_text(row["longest_ms"]), priority=3),
+        Column("CPU", lambda row: duration_text(row["cpu_ms"]), priority=4),
+        Column("PEAK MEMORY", lambda row: bytes_text(row["peak_bytes"]), priority=4),
     )
     if options.output in ("json", "yaml"):
         print_record(options, answer, ())

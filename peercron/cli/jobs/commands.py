@@ -31,6 +31,7 @@ from peercron.cli.output import (
     print_rows,
     printed_rows,
     short_name,
+    terminal_width,
 )
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import job_parameters, job_path
@@ -90,12 +91,14 @@ def list_jobs(state: str | None, sort: str | None, **filters: str | None) -> Non
     options = options_of()
     columns: tuple[Column[JobView], ...] = (
         Column("NAME", lambda row: str(row["name"] if row["namespace"] == "default" else row["key"])),
-        Column("KIND", _kind),
+        Column("KIND", _kind, priority=4),
         Column("SCHEDULE", trigger_text),
-        Column("NEXT", lambda row: format_instant(row["next"], options, zone_of(row))),
-        Column("LAST", lambda row: _last(row, options)),
-        Column("STATE", lambda row: "paused" if row["paused"] else "running" if row["running"] else "active"),
-        Column("MODE", lambda row: row["mode"]),
+        Column("NEXT", lambda row: _next(row, options), priority=1, min_words=2),
+        Column("LAST", lambda row: _last(row, options), min_words=1),
+        Column(
+            "STATE", lambda row: "paused" if row["paused"] else "running" if row["running"] else "active", priority=2
+        ),
+        Column("MODE", lambda row: row["mode"], priority=3),
         Column("NODES", lambda row: ",".join(row.get("nodes", ())) or "any", wide=True),
         Column("OVERLAP", lambda row: row.get("overlap", "forbid"), wide=True),
         Column("TAGS", lambda row: ",".join(row.get("tags", ())) or "–", wide=True),
@@ -142,6 +145,12 @@ def trigger_text(row: JobView) -> str:
 def zone_of(row: JobView) -> str:
     """Return the time zone of a job's schedule, from its JSON."""
     return str(row.get("timezone", "UTC"))
+
+
+def _next(row: JobView, options: Options) -> str:
+    if row["paused"] and row["next"] is None and terminal_width(options):  # the column STATE may be dropped
+        return "paused"
+    return format_instant(row["next"], options, zone_of(row))
 
 
 def _last(row: JobView, options: Options) -> str:
@@ -206,9 +215,11 @@ def next_slots(name: str | None, count: int) -> None:
     if any("node" in row for row in slots):
         columns.append(Column("NODE", lambda row: row["node"] or "–"))
     if any("moved_from" in row for row in slots):
-        columns.append(Column("MOVED FROM", lambda row: ", ".join(row.get("moved_from", ()))))
+        columns.append(Column("MOVED FROM", lambda row: ", ".join(row.get("moved_from", ())), below=True))
     if any("left_out" in row for row in slots):
-        columns.append(Column("", lambda row: f"will not run: {row['left_out']}" if "left_out" in row else ""))
+        columns.append(
+            Column("", lambda row: f"will not run: {row['left_out']}" if "left_out" in row else "", below=True)
+        )
     print_rows(options, slots, columns, name="scheduled_for")
     if answer["paused"]:
         print_message(options, "the job is paused: these slots are skipped unless the job is resumed first")
@@ -220,7 +231,9 @@ def _crowded_minutes(options: Options, count: int) -> None:
     columns: tuple[Column[UpcomingMinute], ...] = (
         Column("MINUTE", lambda row: format_instant(row["at"], options)),
         Column("SLOTS", lambda row: str(row["slots"])),
-        Column("JOBS", lambda row: ", ".join(map(short_name, row["jobs"])) + ("…" if _has_more(row) else "")),
+        Column(
+            "JOBS", lambda row: ", ".join(map(short_name, row["jobs"])) + ("…" if _has_more(row) else ""), below=True
+        ),
     )
     print_rows(options, minutes, columns, name="at")
 
@@ -432,8 +445,8 @@ def slices(name: str) -> None:
     columns: tuple[Column[SliceEntry], ...] = (
         Column("SLOT", lambda each: format_instant(each["scheduled_for"], options)),
         Column("OUTCOME", lambda each: each["outcome"]),
-        Column("EXIT", lambda each: "–" if each["exit_code"] is None else str(each["exit_code"])),
-        Column("REASON", lambda each: each["reason"] or "–"),
+        Column("EXIT", lambda each: "–" if each["exit_code"] is None else str(each["exit_code"]), priority=1),
+        Column("REASON", lambda each: each["reason"] or "–", below=True),
     )
     if row["untold"]:
         print_message(options, "")

@@ -217,9 +217,9 @@ def _print_simulation(options: Options, happenings: list[Any]) -> None:
         Column("AT", lambda row: str(row["at"])),
         Column("JOB", lambda row: short_name(row["job"])),
         Column("WHAT", lambda row: str(row["what"])),
-        Column("NODE", lambda row: row["node"] or "–"),
+        Column("NODE", lambda row: row["node"] or "–", priority=1),
         Column("SLOT", lambda row: str(row["scheduled_for"]), wide=True),
-        Column("REASON", lambda row: row["reason"] or "–"),
+        Column("REASON", lambda row: row["reason"] or "–", below=True),
     )
     print_rows(options, rows, columns, name="job")
     starts = Counter(row.node for row in happenings if row.node)

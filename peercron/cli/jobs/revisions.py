@@ -11,6 +11,7 @@ from peercron.cli.completion import named
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
 from peercron.cli.output import (
     Column,
+    fitted,
     local_time,
     print_message,
     print_record,
@@ -55,11 +56,11 @@ def _print_list(options: Options, answer: RevisionList) -> None:
     columns: tuple[Column[RevisionView], ...] = (
         Column("REV", lambda row: str(row["number"])),
         Column("TIME (UTC)", lambda row: row["at"][:16].replace("T", " ") if row["at"] else "–"),
-        Column("AUTHOR", lambda row: row["author"] or "–"),
+        Column("AUTHOR", lambda row: row["author"] or "–", priority=1),
         Column("SOURCE", lambda row: row["source"] or "–", wide=True),
-        Column("RUNS", lambda row: str(row.get("runs", "–"))),
-        Column("FAILED", lambda row: str(row.get("failed", "–"))),
-        Column("CHANGE", lambda row: row["summary"]),
+        Column("RUNS", lambda row: str(row.get("runs", "–")), priority=3),
+        Column("FAILED", lambda row: str(row.get("failed", "–")), priority=2),
+        Column("CHANGE", lambda row: row["summary"], min_width=30),
     )
     print_rows(options, answer["revisions"], columns, name="number")
 
@@ -81,7 +82,7 @@ def _print_diff(options: Options, lines: Iterable[str]) -> None:
     if not options.for_people:
         return
     for line in map(printable, lines):
-        click.secho(line, fg=_COLORS.get(line[:1]), color=uses_colors(options))
+        click.secho(fitted(line, options, indent=4), fg=_COLORS.get(line[:1]), color=uses_colors(options))
 
 
 @click.command()

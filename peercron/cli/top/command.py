@@ -18,12 +18,16 @@ import click
 
 from peercron.cli.errors import OK
 from peercron.cli.options import Options, common, duration, options_of
-from peercron.cli.output import print_record, short_name, uses_colors
+from peercron.cli.output import print_record, short_name, terminal_width, uses_colors
 from peercron.cli.route_paths import job_path, resource_path
+from peercron.cli.terminal.job_output import plain_reason
+from peercron.cli.terminal.lines import wrap
 from peercron.clock import SystemClock
 from peercron.errors import Busy, NoLeader, PeercronError, Unreachable
 
 if TYPE_CHECKING:
+    from rich.console import Console
+
     from peercron.api.jobs import Explanation
     from peercron.api.members import MemberView
     from peercron.api.overview import JobSummaries, JobSummary, Overview
@@ -61,7 +65,7 @@ WIDTH = 120
 def top(once: bool, every: float) -> int:
     """Show jobs, runs, queues and locks on a live screen.
 
-    The tab key switches between the list of jobs and the overview. The arrow keys select a job. The last line lists the
+    The tab key switches between the list of jobs and the overview. The arrow keys select a job. The key ? shows the
     other keys. Press q or Ctrl-C to quit. The screen shows the cluster as one node sees it, and works without a leader.
     If that node fails, the data is fetched from another node. -o json prints the data once.
     """
@@ -138,10 +142,9 @@ def _print_once(options: Options, address: str, overview: Overview) -> None:
     from peercron.cli.top.screen import draw
 
     colors = uses_colors(options)
-    width = None if sys.stdout.isatty() else int(os.environ.get("COLUMNS") or WIDTH)
-    Console(width=width, force_terminal=colors or None, no_color=not colors, highlight=False).print(
-        draw(address, overview, rows=ROWS_ONCE)
-    )
+    width = (terminal_width(options) or None) if sys.stdout.isatty() else int(os.environ.get("COLUMNS") or WIDTH)
+    console = Console(width=width, force_terminal=colors or None, no_color=not colors, highlight=False)
+    console.print(draw(address, overview, rows=ROWS_ONCE, width=terminal_width(options)))
 
 
 class _Poller(Thread):
@@ -178,46 +181,47 @@ def _show_live(options: Options, source: OverviewSource, every_s: float) -> None
     from rich.console import Console
     from rich.live import Live
 
-    from peercron.cli.top.job_list import JobList
-    from peercron.cli.top.screen import draw_jobs, draw_to_fit
+    from peercron.cli.top.job_list import View
+    from peercron.cli.top.screen import draw_view
 
-    poller, console, jobs, shows_jobs = _Poller(source, every_s), Console(highlight=False), JobList(), True
+    poller, console, view = _Poller(source, every_s), Console(highlight=False), View()
     with _interrupts() as interrupted, _single_keys(), Live(console=console, screen=True, auto_refresh=False) as live:
         poller.start()
         try:
             while not interrupted.is_set():
                 keys = _pressed_keys()
-                if "q" in keys and not (shows_jobs and jobs.rows and (jobs.is_typing or jobs.text)):
+                if keys is None:
                     return
                 for key in keys:
-                    if key == "tab":
-                        shows_jobs = not shows_jobs
-                    elif shows_jobs and jobs.rows and (action := jobs.press(key, console.size.height - HEAD)):
-                        _ask_cluster(options, jobs, action)
+                    if action := view.press(key, console.size.height - HEAD):
+                        _ask_cluster(options, view.jobs, action, console)
+                    if view.is_closed:
+                        return
                 if keys or poller.updated.is_set():
                     poller.updated.clear()
-                    jobs.rows = poller.jobs
-                    latest, error, size = poller.latest, poller.error, console.size
-                    is_listed = shows_jobs and bool(jobs.rows)
-                    screen = draw_jobs(latest, jobs, error, *size) if is_listed else draw_to_fit(latest, error, *size)
-                    live.update(screen, refresh=True)
+                    view.jobs.rows = poller.jobs
+                    live.update(draw_view(poller.latest, view, poller.error, *console.size), refresh=True)
         finally:
             poller.stopping.set()
 
 
-def _ask_cluster(options: Options, jobs: JobList, action: Action) -> None:
+def _ask_cluster(options: Options, jobs: JobList, action: Action, console: Console) -> None:
     """Send the request that a pressed key stands for, and put the answer of the cluster into `jobs`."""
+    from peercron.cli.top.job_output import output_rows
+
     path, name = job_path(action.job), short_name(action.job)
     try:
         connection = options.connection()
         if action.verb == "why":
             explanation: Explanation = connection.request("GET", f"{path}/explain").json
-            jobs.text, jobs.line = [name, "", *explanation["why"]], 0
+            why = [line for sentence in explanation["why"] for line in wrap(plain_reason(sentence), console.width)]
+            jobs.text, jobs.line = output_rows([name, "", *why], console), 0
         elif action.verb == "log":
             run = next(row["last"]["run"] for row in jobs.rows if row["key"] == action.job and row["last"])
             output = connection.request("GET", f"{resource_path('runs', run)}/log").body.decode(errors="replace")
-            lines = output.splitlines()[-LOG_LINES:] or ["no output"]
-            jobs.text, jobs.line = [f"output of run {run}", "", *lines], max(0, len(lines) - 10)
+            lines = output.removesuffix("\n").split("\n")[-LOG_LINES:] if output else ["no output"]
+            jobs.text = [f"output of run {run}", "", *output_rows(lines, console)]
+            jobs.line = max(0, len(jobs.text) - (console.size.height - HEAD))
         else:
             connection.request("POST", f"{path}:{action.verb}")
             jobs.note = f"{name}: {action.verb}"
@@ -241,8 +245,8 @@ def _interrupts() -> Iterator[Event]:
         signal.signal(signal.SIGINT, before)
 
 
-def _pressed_keys() -> list[str]:
-    """Wait up to KEY_S for keys, and return them. If the terminal is gone, return `q`."""
+def _pressed_keys() -> list[str] | None:
+    """Wait up to KEY_S for keys, and return them. If the terminal is gone, return None."""
     from peercron.cli.top.job_list import keys_of
 
     if not sys.stdin.isatty():
@@ -250,7 +254,7 @@ def _pressed_keys() -> list[str]:
         return []
     if not select.select([sys.stdin], [], [], KEY_S)[0]:
         return []
-    return keys_of(os.read(sys.stdin.fileno(), KEYS_MAX)) or ["q"]
+    return keys_of(os.read(sys.stdin.fileno(), KEYS_MAX)) or None
 
 
 @contextmanager

@@ -7,16 +7,34 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.cli.output import relative_time, short_name
+from peercron.cli.terminal.job_output import plain_reason
 from peercron.core.model.runs import RunState
 from peercron.units import parse_instant_ms
 
 if TYPE_CHECKING:
+    from rich.text import Text
+
     from peercron.api.overview import JobSummary
 
 #: Outcome of a slot -> its symbol in the list.
 SIGNS: Final = {"succeeded": "✓", "failed": "✕", "timed_out": "T", "lost": "?", "missed": "M", "cancelled": "C"}
 BAD: Final = frozenset({"failed", "timed_out", "lost", "missed"})
-HELP: Final = "↑↓ select  enter explain  l log  r run  p pause  / search  tab overview  q quit"
+#: The hints in the last line. A narrow terminal loses the last ones, but keeps those of `LAST_HINTS`.
+HINTS: Final = ("↑↓ select", "enter explain", "l log", "r run", "p pause", "/ search", "tab overview")
+LAST_HINTS: Final = ("? keys", "q quit")
+#: The screen that `?` shows.
+HELP: Final = (
+    ("↑ ↓", "select a job, or scroll a text"),
+    ("PgUp PgDn", "the same, by a page"),
+    ("enter", "explain why the job runs or does not run"),
+    ("l", "show the output of its last run"),
+    ("r r", "run the job now"),
+    ("p", "pause or resume the job"),
+    ("/", "search by name; esc clears the search"),
+    ("tab", "switch between the jobs and the overview"),
+    ("?", "show these keys"),
+    ("q", "close a text, or quit; Ctrl-C always quits"),
+)
 #: Names of the special keys, indexed by the bytes that a terminal sends for them.
 KEYS: Final = {
     b"\x1b[A": "up",
@@ -64,7 +82,7 @@ class JobList:
     #: The selected job, as "namespace/name". Empty: the first job.
     selected: str = ""
     #: Lines that are shown instead of the list, such as the output of a run.
-    text: list[str] = field(default_factory=list)
+    text: Sequence[str | Text] = ()
     #: Index of the first visible line of `text`.
     line: int = 0
     #: The job that starts if the user presses `r` again.
@@ -94,7 +112,7 @@ class JobList:
         if self.text:
             self.line = max(0, min(len(self.text) - 1, self.line + step))
             if not step:
-                self.text = []
+                self.text = ()
             return None
         found, place = self.found, self.place()
         if key == "/":
@@ -125,6 +143,35 @@ class JobList:
         return Action(verbs[key], job) if key in verbs else None
 
 
+@dataclass(slots=True)
+class View:
+    """The state of the live screen: the list of jobs, the overview, or the keys."""
+
+    jobs: JobList = field(default_factory=JobList)
+    shows_overview: bool = False
+    shows_keys: bool = False
+    is_closed: bool = False
+
+    @property
+    def shows_jobs(self) -> bool:
+        return not self.shows_overview and bool(self.jobs.rows)
+
+    def press(self, key: str, page: int) -> Action | None:
+        """Handle a pressed key, as `JobList.press` does."""
+        is_typing = self.shows_jobs and self.jobs.is_typing
+        if self.shows_keys:
+            self.shows_keys = False
+        elif key == "?" and not is_typing:
+            self.shows_keys, self.jobs.asked, self.jobs.note = True, "", ""
+        elif key == "q" and not is_typing and not (self.shows_jobs and self.jobs.text):
+            self.is_closed = True
+        elif key == "tab":
+            self.shows_overview = not self.shows_overview
+        elif self.shows_jobs:
+            return self.jobs.press(key, page)
+        return None
+
+
 def is_failing(row: JobSummary) -> bool:
     return row["last"] is not None and row["last"]["outcome"] in BAD
 
@@ -141,6 +188,7 @@ def cells_of(row: JobSummary, at_ms: int) -> tuple[str, str, str, str]:
         last = "–"
     else:
         ended = relative_time(parse_instant_ms(row["last"]["at"]) - at_ms)
+        reason = plain_reason(row["last"]["reason"])
         is_fine = row["last"]["outcome"] == RunState.SUCCEEDED
-        last = ended if is_fine else f"{row['last']['outcome'].replace('_', ' ')} {ended}: {row['last']['reason']}"
+        last = ended if is_fine else f"{row['last']['outcome'].replace('_', ' ')} {ended}: {reason}"
     return short_name(row["key"]), upcoming, signs, last

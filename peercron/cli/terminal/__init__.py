@@ -1,0 +1,1 @@
+"""Fits tables and sentences to the width of a terminal."""

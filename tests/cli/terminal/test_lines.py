@@ -1,0 +1,31 @@
+"""Wrapping of sentences and commands."""
+
+from __future__ import annotations
+
+import subprocess
+
+from peercron.cli.terminal.lines import wrap
+
+
+def test_a_shell_reads_a_wrapped_command_as_the_same_words():
+    command = "peercron flow retry etl/extract --slot '2026-12-26 02:00' --from etl/load-warehouse"
+    wrapped = [wrap(command, width) for width in range(26, 84)]
+    assert all(len(line) <= width for width, lines in enumerate(wrapped, 26) for line in lines)
+    script = "\n".join(['peercron() { printf "%s|" "$@"; echo; }', *("\n".join(lines) for lines in wrapped)])
+    read = subprocess.run(["sh", "-c", script], capture_output=True, encoding="utf-8", check=True).stdout
+    assert read == "flow|retry|etl/extract|--slot|2026-12-26 02:00|--from|etl/load-warehouse|\n" * len(wrapped)
+
+
+def test_a_command_that_fits_a_line_is_not_broken():
+    assert wrap("workers are lost; see: peercron worker list", 36) == [
+        "workers are lost; see:",
+        "  peercron worker list",
+    ]
+
+
+def test_a_name_wider_than_the_terminal_stays_in_one_piece():
+    assert wrap(f"job {'n' * 30} failed", 20) == ["job", "n" * 30, "  failed"]
+
+
+def test_a_sentence_without_blanks_is_broken_by_cells():
+    assert wrap("日本語" * 3, 10) == ["日本語日", "  本語日本", "  語"]
