@@ -191,11 +191,14 @@ class Page:
         field = f"document.querySelector({selector!r})"
         if self.by_keyboard:
             await self._tab_to(field)
+            for _ in range(8):  # from behind, the tab key reaches its last part
+                if await self.look(f"document.activeElement === {field}"):
+                    await self.press("Tab", shift=True)
+            await self.press("Tab")
         else:
             x, y = await self.wait(f"(({{x, y}}) => [x + 4, y + 10])({field}.getBoundingClientRect())")
             for kind in ("mousePressed", "mouseReleased"):
                 await self.tell("Input.dispatchMouseEvent", type=kind, button="left", clickCount=1, x=x, y=y)
-        await self.press(*["ArrowLeft"] * 5)
 
     async def pick(self, label: str) -> None:
         """Choose an item of the open menu, with the mouse or the arrow keys."""

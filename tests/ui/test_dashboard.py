@@ -101,7 +101,7 @@ async def test_a_token_is_asked_for_and_decides_which_buttons_there_are(cluster,
     await enter("pcr_wrong", "requires an access token")
     await enter(runner, "Unknown access token")
     await page.says(".nav footer", "Live · token runner")
-    assert await page.look(f"[...new Set({WRITING_BUTTONS}.map((button) => button.dataset.scope))]") == ["run"]
+    assert await page.wait(f"[...new Set({WRITING_BUTTONS}.map((button) => button.dataset.scope))]") == ["run"]
     assert "Edit" not in await page.text(".head")
     await go(page, "#/access", "Settings")
     await page.click(".head button", "Forget token")

@@ -79,5 +79,5 @@ async def test_the_arrows_move_through_the_nights_and_the_steps_of_a_flow(tmp_pa
         await go(page, f"#/flow/{flow}", "extract")
         await page.says(".head .badge", "Failed at fx-rates")
         await page.click("aside dd a")  # the earlier night with the same error
-        await page.wait(f"!location.hash.includes('{flow}') && document.querySelector('.section button + :enabled')")
+        await page.wait(f"!location.hash.includes('{flow}') && !!document.querySelector('.section button + :enabled')")
         await page.says(".head .badge", "Failed at fx-rates")
