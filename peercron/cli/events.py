@@ -74,7 +74,7 @@ def _follow(options: Options, params: dict[str, str], start: dict[str, str]) -> 
             yield from follow(connection, PATH, params, start, lambda row: row.get("id"))
         except Compacted as gap:
             start = {"from": str(gap.index)}
-            click.echo(
+            print_line(
                 f"peercron: events are missing here, because the node no longer keeps those up to id {gap.index}",
                 err=True,
             )

@@ -14,6 +14,7 @@ from peercron.cli.options import common, confirm, duration, options_of, yes_opti
 from peercron.cli.output import (
     Column,
     format_instant,
+    print_line,
     print_message,
     print_pages,
     print_record,
@@ -154,7 +155,7 @@ def get(name: str, most: int, wait: float, visibility: float | None, ack: bool) 
     body = api.ReceiveBody(most, visibility=_milliseconds(visibility) or "0s", owner=f"{gethostname()}/cli")
     row = _receive(options, name, body, wait)
     if row["token"] is None:
-        click.echo(f"peercron: queue {name} has no item that is ready", err=True)
+        print_line(f"peercron: queue {name} has no item that is ready", err=True)
         return WAITED_TOO_LONG if wait else NOT_FOUND
     acked = False
     try:

@@ -11,7 +11,7 @@ import click
 
 from peercron.cli.errors import FAILED, OK, USAGE
 from peercron.cli.options import common, options_of
-from peercron.cli.output import print_record
+from peercron.cli.output import print_line, print_record
 from peercron.host.systems import require_linux
 from peercron.units import counted
 
@@ -49,7 +49,7 @@ def recover(*, force_new_cluster: bool, data_dir: Path, confirm: str | None) -> 
         if not _is_confirmed(cluster, confirm):
             return USAGE if confirm is None and not sys.stdin.isatty() else FAILED
         recovery.request_recovery(data_dir)
-        click.echo("The running replica is asked to recover the cluster; its log says when it has done so.", err=True)
+        print_line("The running replica is asked to recover the cluster; its log says when it has done so.", err=True)
         return OK
     survivor = recovery.SurvivingMember(data_dir)
     try:
@@ -69,8 +69,8 @@ def recover(*, force_new_cluster: bool, data_dir: Path, confirm: str | None) -> 
         survivor.force_new_cluster()
     finally:
         survivor.close()
-    click.echo(f"{found.member} is now the only member of a new cluster {found.cluster}.", err=True)
-    click.echo("Start this node as before. Start the other nodes with empty data directories and --join.", err=True)
+    print_line(f"{found.member} is now the only member of a new cluster {found.cluster}.", err=True)
+    print_line("Start this node as before. Start the other nodes with empty data directories and --join.", err=True)
     return OK
 
 
@@ -78,13 +78,13 @@ def _is_confirmed(cluster: str, given: str | None) -> bool:
     """Return whether the operator has given the name of this cluster."""
     if given is None:
         if not sys.stdin.isatty():
-            click.echo(f"peercron: this cannot be undone; confirm it with --confirm {cluster}", err=True)
+            print_line(f"peercron: this cannot be undone; confirm it with --confirm {cluster}", err=True)
             return False
-        click.echo(
+        print_line(
             "The other members cannot return to this cluster, and changes that only they have are lost.", err=True
         )
         given = click.prompt("Type the cluster's name to continue", default="", show_default=False, err=True)
     if given != cluster:
-        click.echo(f"peercron: {given!r} is not the name of this cluster; nothing was changed", err=True)
+        print_line(f"peercron: {given!r} is not the name of this cluster; nothing was changed", err=True)
         return False
     return True

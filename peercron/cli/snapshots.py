@@ -13,7 +13,7 @@ import click
 
 from peercron.cli.errors import Conflict
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
-from peercron.cli.output import print_record
+from peercron.cli.output import print_line, print_record
 from peercron.cli.progress import format_size, with_progress
 from peercron.core.limits import RESTORE_BYTES_MAX
 from peercron.errors import PeercronError, Refused
@@ -68,7 +68,7 @@ def save(file: Path, force: bool) -> None:
     _print_header(options, file, header)
     if file.stat().st_size > RESTORE_BYTES_MAX:
         limit = format_size(RESTORE_BYTES_MAX)
-        click.echo(f"peercron: this snapshot cannot be restored: it is larger than {limit}", err=True)
+        print_line(f"peercron: this snapshot cannot be restored: it is larger than {limit}", err=True)
 
 
 @snapshot.command()

@@ -13,7 +13,7 @@ import click
 from peercron.cli.completion import named
 from peercron.cli.errors import conflict_advice
 from peercron.cli.options import Options, common, options_of
-from peercron.cli.output import Column, Row, format_instant, print_message, print_record, print_rows
+from peercron.cli.output import Column, Row, format_instant, print_line, print_message, print_record, print_rows
 from peercron.client.request_encoding import checked_name
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope
 from peercron.errors import OutcomeUnknown, PeercronError
@@ -199,18 +199,18 @@ def _written_to(out: str | None, secret: str) -> Iterator[None]:
 
 def _explain(row: TokenView, *, is_first: bool) -> None:
     until = f" until {row['expires_at']}" if row["expires_at"] else ""
-    click.echo(
+    print_line(
         f"token {row['name']}: {', '.join(row['scopes'])}{_group(row)}{until}; it cannot be shown again", err=True
     )
     if "namespace" in row:
-        click.echo('  give it to each replica in PEERCRON_TOKEN_FILE, and use Node(role="worker")', err=True)
+        print_line('  give it to each replica in PEERCRON_TOKEN_FILE, and use Node(role="worker")', err=True)
         return
     if "group" in row:
-        click.echo("  start each worker with: peercron worker --addr URL,URL,URL --token-file FILE", err=True)
+        print_line("  start each worker with: peercron worker --addr URL,URL,URL --token-file FILE", err=True)
         return
-    click.echo("  pass it with --token-file FILE, PEERCRON_TOKEN_FILE or PEERCRON_TOKEN", err=True)
+    print_line("  pass it with --token-file FILE, PEERCRON_TOKEN_FILE or PEERCRON_TOKEN", err=True)
     if is_first:
-        click.echo("  this is the first token: from now on, requests need one", err=True)
+        print_line("  this is the first token: from now on, requests need one", err=True)
 
 
 def _group(row: TokenView) -> str:

@@ -9,7 +9,7 @@ import click
 from peercron.cli.completion import named
 from peercron.cli.named_row_commands import table_group
 from peercron.cli.options import common, options_of
-from peercron.cli.output import Column, print_record
+from peercron.cli.output import Column, print_line, print_record
 from peercron.client.request_encoding import checked_name
 from peercron.units import counted
 
@@ -85,4 +85,4 @@ def set_calendar(name: str, file: IO[bytes], ignore: tuple[str, ...], observance
 def print_notes(notes: list[str]) -> None:
     """Print the notes on a calendar file to standard error, so that scripts get them too."""
     for note in notes:
-        click.echo(f"note: {note}", err=True)
+        print_line(f"note: {note}", err=True)

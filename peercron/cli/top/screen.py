@@ -66,11 +66,14 @@ def draw_to_fit(latest: tuple[str, Overview] | None, error: str, width: int, hei
         return warning or Text("connecting …")
     address, overview = latest
     members = len(overview["status"]["members"])
-    if workers := overview["status"].get("workers"):
-        members += TABLE_LINES + 1 + min(len(workers["groups"]), GROUPS_SHOWN)
     blocks = 3 if width >= WIDE else 5
     room = height - HEAD_LINES - (TABLE_LINES + members) - bool(error) - blocks * TABLE_LINES
-    screen = draw(address, overview, rows=max(1, room // blocks), width=width, is_live=True)
+    groups = GROUPS_SHOWN
+    if workers := overview["status"].get("workers"):
+        # A low terminal gives up groups of workers first. The line with their counts stays.
+        groups = max(0, min(len(workers["groups"]), GROUPS_SHOWN, room - blocks - TABLE_LINES - 1))
+        room -= TABLE_LINES + bool(groups) + groups
+    screen = draw(address, overview, rows=max(1, room // blocks), width=width, is_live=True, groups_max=groups)
     return Group(warning, screen) if warning is not None else screen
 
 
@@ -140,7 +143,15 @@ def _height(lines: Sequence[Text], width: int) -> int:
     return sum(max(1, -(-line.cell_len // width)) for line in lines)
 
 
-def draw(address: str, overview: Overview, *, rows: int, width: int = 0, is_live: bool = False) -> RenderableType:
+def draw(
+    address: str,
+    overview: Overview,
+    *,
+    rows: int,
+    width: int = 0,
+    is_live: bool = False,
+    groups_max: int = GROUPS_SHOWN,
+) -> RenderableType:
     """Draw the header, and tables of at most `rows` rows. `width` is that of the terminal, or 0 if there is none.
 
     On a live screen, `rows` counts lines, and the tables are drawn side by side if `width` >= WIDE.
@@ -165,7 +176,8 @@ def draw(address: str, overview: Overview, *, rows: int, width: int = 0, is_live
     if workers := overview["status"].get("workers"):
         groups = sorted(workers["groups"], key=lambda group: (-group["lost"], -group["total"]))
         counts_line = f"workers  {counts_text(workers['counts'])}, in {counted(workers['group_count'], 'group')}"
-        parts += [Text(), _line(counts_line, "bold"), _table("", GROUP_COLUMNS, groups[:GROUPS_SHOWN], width)]
+        parts += [Text(), _line(counts_line, "bold")]
+        parts += [_table("", GROUP_COLUMNS, groups[:groups_max], width)] if groups_max else []
     for each in tables:
         parts += [Text(), each]
     return Group(*parts)
