@@ -70,6 +70,7 @@ class KeyEntry(KeyValue):
     size: size of the value in bytes
     revision: revision of the last write, which is also the ETag of the key
     created: revision of the first write
+    ttl: the time to live that the key was written with; missing if it does not expire
     value: the value, if it is JSON; only with values=1
     base64: the value, if it is not JSON; only with values=1
     """
@@ -78,6 +79,7 @@ class KeyEntry(KeyValue):
     size: Count
     revision: Number
     created: Number
+    ttl: NotRequired[Duration]
 
 
 class KeyList(TypedDict):

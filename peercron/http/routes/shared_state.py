@@ -29,6 +29,7 @@ from peercron.http.response import blocking_response, encoded_list, revision_eta
 from peercron.http.shared_state_watch import is_watch, next_changes, watch
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.shared_state_feed import is_json, value_view
+from peercron.units import format_duration
 
 
 @serves(api.LIST_NAMESPACES)
@@ -64,7 +65,7 @@ async def list_keys(request: web.Request, query: api.KeysQuery) -> web.StreamRes
         following = takewhile(lambda name: name.startswith(prefix), names_after(state, namespace, start))
         names, more = page_of_sorted(chain(first, following), query.limit)
         rows = zip(names, [entries[name] for name in names], strict=True)  # the state may change from here on
-        keys = await encoded_list(_key_view(name, row, with_value=query.values) for name, row in rows)
+        keys = await encoded_list(_key_view(state, name, row, with_value=query.values) for name, row in rows)
         page: api.KeyList = {"namespace": namespace, "keys": keys}
         if more:
             page["next"] = more["next"]
@@ -75,8 +76,10 @@ async def list_keys(request: web.Request, query: api.KeysQuery) -> web.StreamRes
     return await blocking_response(request, listing)
 
 
-def _key_view(name: str, entry: Key, *, with_value: bool) -> api.KeyEntry:
+def _key_view(state: ClusterState, name: str, entry: Key, *, with_value: bool) -> api.KeyEntry:
     view: api.KeyEntry = {"key": name, "size": len(entry.value), "revision": entry.revision, "created": entry.created}
+    if lease := state.leases.get(entry.lease):
+        view["ttl"] = format_duration(lease.ttl_ms)
     return {**view, **value_view(entry.value)} if with_value else view
 
 

@@ -24,11 +24,11 @@ const PRELOAD_MS = 1500;
 let shown = { hash: "", path: "", entry: 0, openedAt: 0, isDrawn: false };
 /** The view whose elements are in the page. @type {unknown} */
 let drawnView = null;
+let isAsking = false;
 
 async function openAddress() {
-  const { word, name } = address();
-  const path = href(word, name);
-  if (path !== shown.path && live.view?.hasDraft?.() && !(await mayDropDraft())) return;
+  if (isAsking || (currentPath() !== shown.path && live.view?.hasDraft?.() && !(await mayDropDraft()))) return;
+  const [{ word, name }, path] = [address(), currentPath()];
   rememberScrolling(shown.entry);
   if (!history.state) history.replaceState(Math.random(), "");
   const isSameView = path === shown.path;
@@ -41,10 +41,15 @@ async function openAddress() {
   redraw();
 }
 
-/** Ask whether to leave a view with a draft. If not, return to its address. */
+const currentPath = () => href(address().word, address().name);
+
+/** Ask whether to leave a view with a draft. If not, return to its address. The address may change meanwhile. */
 async function mayDropDraft() {
-  const text = "They are not saved, and cannot be brought back.";
-  if (await ask({ title: "Discard your changes?", text, verb: "Discard", danger: true })) return true;
+  const text = "Changes that are not saved cannot be brought back.";
+  isAsking = true;
+  const answer = await ask({ title: "Discard your changes?", text, verb: "Discard", danger: true });
+  isAsking = false;
+  if (answer || !live.view?.hasDraft?.()) return true;
   history.pushState(shown.entry, "", shown.hash);
   return false;
 }

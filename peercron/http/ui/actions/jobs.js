@@ -83,7 +83,7 @@ export function runJobs(keys) {
     text: "Each runs once, in addition to its schedule.",
     content: listed(keys, "waiting"),
     verb: `Run ${jobsText(keys)}`,
-    submit: (values) => runAll(values).then(() => startedSummary(keys.length, skipped)),
+    submit: (values, closed) => runAll(values, closed).then(() => startedSummary(keys.length, skipped)),
   });
 }
 
@@ -103,9 +103,9 @@ export function pauseJobs(keys) {
     content: [listed(keys, "paused"), endAndNoteFields("When somebody resumes it")],
     verb: keys.length === 1 ? "Pause" : `Pause ${jobsText(keys)}`,
     command: keys.length > 3 ? undefined : (values) => `job pause ${names(...keys)}${flagsOf(values)}`,
-    async submit(values) {
+    async submit(values, closed) {
       const [end, why] = [endOf(values), values.why.trim()];
-      await pauseAll({ ...(end && { until: new Date(end).toISOString() }), ...(why && { why }) });
+      await pauseAll({ ...(end && { until: new Date(end).toISOString() }), ...(why && { why }) }, closed);
       return ["Paused ", jobsLink(keys), end && [" until ", time(end)], undoLink(() => resumeJobs(keys))];
     },
   });
@@ -136,6 +136,6 @@ export async function deleteJobs(keys) {
     verb: only ? "Delete job" : `Delete ${jobsText(keys)}`,
     danger: true,
     command: keys.length > 3 ? undefined : `job rm ${names(...keys)}`,
-    submit: (values) => deleteAll(values).then(() => `Deleted ${jobsText(keys)}`),
+    submit: (values, closed) => deleteAll(values, closed).then(() => `Deleted ${jobsText(keys)}`),
   });
 }

@@ -43,7 +43,7 @@ export function runAllAgain(runs) {
     text: "Each repeats its last failed run.",
     content: affected(runs.map((run) => [run.state ?? "failed", short(run.job), `for ${slotText(run)}`])),
     verb: `Run ${counted(ids.size, "job")}`,
-    submit: (values) => retryAll(values).then(() => startedSummary(ids.size, skipped)),
+    submit: (values, closed) => retryAll(values, closed).then(() => startedSummary(ids.size, skipped)),
   });
 }
 

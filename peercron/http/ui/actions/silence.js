@@ -21,9 +21,9 @@ export function silence(subjects) {
     content: [subjects.length > 1 && affected(subjects.map((subject) => ["warn", short(subject)])), endAndNoteFields()],
     verb: "Silence",
     command: (values) => `alert silence ${names(subjects[0])}${flagsOf(values)}`,
-    async submit(values) {
+    async submit(values, closed) {
       endOf(values);
-      await silenceAll(values);
+      await silenceAll(values, closed);
       return [`Silenced ${jobsText(subjects)} until `, time(until), undoLink(() => endSilence(subjects))];
     },
   });

@@ -5,6 +5,7 @@ import { exactJson, ifMatch, Problem, part, read, readText, write } from "../lib
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { numberText, quoted, sizeText } from "../lib/text.js";
+import { inNotation } from "../lib/time.js";
 import { button } from "../parts/buttons.js";
 import { ask, inform } from "../parts/dialog.js";
 import { field, input, searchField, textarea } from "../parts/fields.js";
@@ -117,15 +118,17 @@ async function open(namespace, key) {
 /** @param {string} namespace @param {Api.KeyEntry} [entry] default: a new key */
 function edit(namespace, entry) {
   const value = textarea({ class: "mono", name: "value", value: entry && JSON.stringify(entry.value, null, 2) });
+  const expiry = entry?.ttl ? inNotation(` It expires ${entry.ttl} after saving.`) : "";
   return ask({
     title: entry?.key ?? `New key in ${namespace}`,
-    text: entry && `Revision ${entry.revision}. It is saved only if nobody has changed it meanwhile.`,
+    text: entry && `Revision ${entry.revision}. It is saved only if nobody has changed it meanwhile.${expiry}`,
     content: [!entry && field("Key", input({ name: "key", required: true })), field("Value as JSON", value)],
     verb: "Save",
     async submit({ key = entry?.key ?? "", value }) {
       const { revision } = await write(`${pathOf(namespace, key)}:cas`, {
         if_revision: entry?.revision ?? 0,
         value: parsed(value),
+        ttl: entry?.ttl,
       });
       return `${key} has revision ${revision}`;
     },

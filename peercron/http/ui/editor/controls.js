@@ -1,6 +1,7 @@
 // Fields that show and change one key of a draft.
 
 import { h } from "../lib/dom.js";
+import { live } from "../lib/live.js";
 import { field, input, select, textarea, withValue } from "../parts/fields.js";
 import { isEqual, valueAt } from "./definitions.js";
 
@@ -94,6 +95,11 @@ export class Controls {
     const words = this.value(path) ?? [];
     /** @param {string[]} list */
     const set = (list) => this.draft.set({ [path]: list.length || required ? [...new Set(list)] : undefined });
+    /** @param {{target: {value: string}}} event */
+    const oninput = ({ target }) => {
+      this.draft.hasNewWord = Boolean(target.value.trim());
+      live.redraw();
+    };
     /** @param {{target: HTMLInputElement}} event */
     function add({ target }) {
       const typed = target.value
@@ -102,6 +108,7 @@ export class Controls {
         .filter(Boolean);
       target.value = "";
       if (typed.length) set([...words, ...typed]);
+      oninput({ target });
     }
     /** @param {KeyboardEvent & {target: HTMLInputElement}} event */
     function onkeydown(event) {
@@ -127,6 +134,7 @@ export class Controls {
       class: "add",
       placeholder: "Add",
       onkeydown,
+      oninput,
       onchange: add,
       list: suggestions && `${path}-list`,
     };

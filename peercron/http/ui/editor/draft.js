@@ -1,6 +1,6 @@
 // The job that is being edited, as a definition or as TOML, and what the node says about it.
 
-import { exactJson, orProblem, Problem, part, query, read, readText, send } from "../lib/api.js";
+import { exactJson, orProblem, Problem, part, query, read, readText, send, textOf } from "../lib/api.js";
 import { live } from "../lib/live.js";
 import { readersZone } from "../lib/time.js";
 import { changedKeys, isEqual, merge, tomlOf, withValueAt } from "./definitions.js";
@@ -23,7 +23,7 @@ async function plan(job, replaces) {
   const [type, body] = typeof job === "string" ? ["toml", job] : ["json", JSON.stringify({ jobs: [job] })];
   const path = `/v1/plan${query({ draft: 1, replaces, timezone: readersZone(), consistency: "stale" })}`;
   const response = await send(path, { method: "POST", headers: { "Content-Type": `application/${type}` }, body });
-  const text = await response.text();
+  const text = await textOf(response);
   return { ...JSON.parse(text).changes[0], definition: exactJson(text).changes[0].definition };
 }
 
@@ -51,11 +51,14 @@ export class Draft {
   theirs = null;
   /** The rows of `env` and `params`. Unlike a table, they can have an empty name. @type {Record<string, [string, any][]>} */
   rows = {};
+  /** True: a word is typed into a list, but not yet added. */
+  hasNewWord = false;
   isSaving = false;
   isSaved = false;
   #isChecked = false;
   #timer = 0;
-  #checks = 0;
+  /** Counts the changes, so that the answer for an older draft is dropped. */
+  #version = 0;
   /** The last text of the user, with its comments. It is shown again if the form has changed nothing. */
   #written = { toml: "", definition: {} };
 
@@ -74,7 +77,8 @@ export class Draft {
   }
 
   get hasChanges() {
-    return !this.isSaved && (this.changes.length > 0 || (this.toml !== null && this.toml !== this.#written.toml));
+    const hasNewText = this.toml !== null && this.toml !== this.#written.toml;
+    return !this.isSaved && (this.changes.length > 0 || this.hasNewWord || hasNewText);
   }
 
   /** Return the error at a path such as "retry.max". @param {string} path */
@@ -130,16 +134,22 @@ export class Draft {
     return true;
   }
 
-  /** Ask the node about the draft, unless it has answered already. Returns whether the draft is valid. */
-  async check() {
+  /**
+   * Ask the node about the draft. Returns whether it is valid.
+   * @param {boolean} [again] true: also if the node has found it valid, because names and next runs change
+   */
+  async check(again = false) {
     clearTimeout(this.#timer);
-    if (this.#isChecked) return !this.problem;
-    const number = ++this.#checks;
-    const answer = await orProblem(plan(this.toml ?? this.definition, this.base?.job.key ?? ""));
-    if (number !== this.#checks) return false;
+    if (this.#isChecked && !again) return true;
+    const version = this.#version;
+    const answer = await plan(this.toml ?? this.definition, this.base?.job.key ?? "").catch((error) => {
+      if (!(error instanceof Problem)) throw error;
+      if (error.status === 401) live.onDenied(error);
+      return error;
+    });
+    if (version !== this.#version) return false;
     const isRefused = answer instanceof Problem;
-    this.problem = isRefused ? answer : null;
-    this.#isChecked = !isRefused || (answer.status >= 400 && answer.status < 500);
+    [this.problem, this.#isChecked] = [isRefused ? answer : null, !isRefused];
     if (!isRefused) this.planned = answer;
     if (!isRefused && this.toml !== null) this.#take(answer.definition);
     live.redraw();
@@ -153,6 +163,7 @@ export class Draft {
     /** @type {Api.JobView | Problem} */
     const job = await orProblem(read(`/v1/jobs/${part(base.job.key)}`, signal));
     if (job instanceof Problem && job.status !== 404) throw job;
+    if (this.base !== base) return;
     if (job instanceof Problem) this.theirs = "deleted";
     else if (job.revision > (this.theirs && this.theirs !== "deleted" ? this.theirs : base).job.revision) {
       const stored = await readStored(base.job.key, job);
@@ -184,7 +195,7 @@ export class Draft {
   }
 
   #changed() {
-    this.#checks++;
+    this.#version++;
     this.#isChecked = false;
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => this.check(), PAUSE_MS);

@@ -19,7 +19,8 @@ import { changedKeys, merge, tomlOf, withValueAt } from "./definitions.js";
 
 /** @param {Draft} draft */
 export async function save(draft) {
-  if (draft.isSaving) return;
+  if (draft.isSaving || draft.isSaved) return;
+  const { view } = live;
   draft.isSaving = true;
   live.redraw();
   try {
@@ -28,7 +29,7 @@ export async function save(draft) {
     if (!job) return;
     draft.isSaved = true;
     toast(["Saved ", nameLink(job.key), ` as revision ${job.revision_number}`]);
-    go(href("job", job.key));
+    if (live.view === view) go(href("job", job.key));
   } catch (error) {
     const isOutdated = error instanceof Problem && error.status === 412;
     toast(

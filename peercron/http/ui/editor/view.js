@@ -65,7 +65,7 @@ function editor(title, key, begin) {
         const [draft, names] = await Promise.all([begin(), readNames()]);
         editing ??= { draft, names };
       }
-      await Promise.all([editing.draft.check(), editing.draft.lookForChanges(signal)]);
+      await Promise.all([editing.draft.check(true), editing.draft.lookForChanges(signal)]);
       return editing;
     },
     draw({ draft, names }) {
@@ -90,7 +90,8 @@ function editor(title, key, begin) {
         head({ crumbs: [["Jobs", href("jobs")], ...crumbs], title, actions: notation }),
         h(
           "div",
-          { class: "split wide editor" },
+          // Input during a save would be lost.
+          { class: "split wide editor", inert: draft.isSaving },
           draft.toml === null ? form(draft, names) : tomlPane(draft),
           preview(draft),
         ),

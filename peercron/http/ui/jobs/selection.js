@@ -61,7 +61,8 @@ export class Selection {
       live.redraw();
     };
     const resume = action("Resume", "run", resumeJobs);
-    const hasPaused = jobs.some(({ paused }) => paused);
+    // A second pause would replace the end and the note of the first, and Undo would end both.
+    const unpaused = jobs.filter(({ paused }) => !paused);
     const note =
       runnable.length < jobs.length &&
       muted(` · ${numberText(jobs.length - runnable.length)} run only in their application`);
@@ -74,8 +75,8 @@ export class Selection {
         matched <= SELECTED_MAX &&
         button({ label: `Select all ${numberText(matched)}`, scope: "read", class: "small quiet", onclick: selectAll }),
       runnable.length > 0 && button(action("Run…", "run", runJobs, runnable)),
-      button(action("Pause…", "run", pauseJobs)),
-      hasPaused && button(resume),
+      unpaused.length > 0 && button(action("Pause…", "run", pauseJobs, unpaused)),
+      unpaused.length < jobs.length && button(resume),
       button(action("Silence…", "jobs", silence)),
       menuButton("More actions", [{ ...action("Delete…", "jobs", deleteJobs), danger: true }], {
         class: "square small",

@@ -6,9 +6,18 @@ import { inNotation, recordDate } from "./time.js";
 const TIMEOUT_MS = 8000;
 /** Statuses after which a write is sent again. 0: no response, 502: none through a proxy, 503: no leader, 504: unknown. */
 const PASSING = [0, 502, 503, 504];
+/** Statuses of refusals that the cluster stores with the Idempotency-Key, so they also hold for the earlier tries. */
+const REFUSED = [409, 412, 422];
 const TRIES = 10;
 const PAUSE_MS = 1500;
 const RESPONSES_KEPT = 30;
+/** Time for the body of a response. Without a limit, one that stalls would end all updates. */
+const BODY_MS = 30000;
+/** Keys of a response that hold data of users. */
+const USERS_DATA = ["params", "env", "result", "http", "payload", "value"];
+
+/** The index of the state that the last response was made from. */
+let lastIndex = 0;
 
 /** An error response. Status 0: the node did not respond. */
 export class Problem extends Error {
@@ -63,6 +72,7 @@ export async function send(path, options = {}, timeout = TIMEOUT_MS) {
     clearTimeout(timer);
   }
   recordDate(response.headers.get("Date"));
+  lastIndex = Number(response.headers.get("Peercron-Index")) || lastIndex;
   if (!response.ok && response.status !== 304) throw await problemOf(response);
   return response;
 }
@@ -71,7 +81,7 @@ export async function send(path, options = {}, timeout = TIMEOUT_MS) {
 async function problemOf(response) {
   try {
     /** @type {Api.Problem} */
-    const { code, detail, title, errors = [] } = await response.json();
+    const { code, detail, title, errors = [] } = JSON.parse(await textOf(response));
     const listed = errors.map(({ path, message }) => `${path}: ${message}`).join("; ");
     return new Problem(response.status, code, detail || listed || title, errors);
   } catch {
@@ -80,12 +90,25 @@ async function problemOf(response) {
 }
 
 /** Return the body of a response. @param {Response} response @param {AbortSignal} [signal] */
-async function textOf(response, signal) {
+export async function textOf(response, signal) {
+  const late = new AbortController();
+  const timer = setTimeout(() => late.abort(), BODY_MS);
   try {
-    return await response.text();
+    return await new Response(response.body?.pipeThrough(new TransformStream(), { signal: late.signal })).text();
   } catch (error) {
     if (signal?.aborted) throw error;
     throw new Problem(0, "unreachable", "the response of the node was interrupted");
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** @param {string} text */
+function jsonOf(text) {
+  try {
+    return JSON.parse(text);
+  } catch {
+    throw new Problem(502, "", "the response is not from the node, but perhaps from a proxy");
   }
 }
 
@@ -114,13 +137,13 @@ export async function readText(path, signal) {
  * @param {AbortSignal} [signal]
  * @returns {Promise<any>} the caller names its type from the namespace Api
  */
-export const read = async (path, signal) => withTimesOfPage(JSON.parse(await readText(path, signal)));
+export const read = async (path, signal) => withTimesOfPage(jsonOf(await readText(path, signal)));
 
 /** Rewrite the times in each `reason` of a response, so that the page has one notation. @param {any} value */
 function withTimesOfPage(value) {
   if (!(value instanceof Object)) return value;
   if (typeof value.reason === "string") value.reason = inNotation(value.reason);
-  Object.values(value).forEach(withTimesOfPage);
+  for (const [key, inner] of Object.entries(value)) if (!USERS_DATA.includes(key)) withTimesOfPage(inner);
   return value;
 }
 
@@ -152,15 +175,19 @@ export async function write(path, body, options = {}) {
   const headers = { "Idempotency-Key": newKey(), ...options.headers };
   if (body !== undefined) headers["Content-Type"] = type;
   const content = body === undefined || typeof body === "string" ? body : JSON.stringify(body);
+  const since = String(lastIndex);
   let mayBeDone = false;
   for (let tried = 1; ; tried++) {
     try {
-      return JSON.parse(await textOf(await send(path, { method, headers, body: content }, timeout)));
+      return jsonOf(await textOf(await send(path, { method, headers, body: content }, timeout)));
     } catch (error) {
-      if (!(error instanceof Problem) || !PASSING.includes(error.status)) throw error;
-      mayBeDone ||= error.status !== 503;
+      if (!(error instanceof Problem) || REFUSED.includes(error.status)) throw error;
+      const isPassing = PASSING.includes(error.status);
+      mayBeDone ||= isPassing && error.status !== 503;
       error.isUnknown = mayBeDone;
-      if (tried === tries) throw error;
+      if (!isPassing || tried === tries) throw error;
+      // A busy cluster may have dropped the result of the first try. Then it refuses this one.
+      if (mayBeDone) headers["Idempotency-Since"] = since;
       await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
     }
   }

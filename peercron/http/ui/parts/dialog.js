@@ -20,12 +20,16 @@ import { failureText, toast } from "./toasts.js";
  * @property {string | ((values: Values) => string)} [command] the command line that does the same, without "peercron"
  * @property {(values: Values) => Promise<{content: Child, verb?: string, refused?: boolean}>} [preview] says what would
  *   happen; called at the start and after each input
- * @property {(values: Values) => Promise<Child>} [submit] does it, and returns the content of the toast. After an error
- *   the dialog stays open with its input.
+ * @property {(values: Values, closed: AbortSignal) => Promise<Child>} [submit] does it, and returns the content of the
+ *   toast. After an error the dialog stays open with its input.
  */
 
 const LISTED_MAX = 12;
 const PREVIEW_MS = 250;
+
+/** The titles of the questions that are open, or whose action is under way. @type {Set<string>} */
+const asked = new Set();
+let forms = 0;
 
 /** Open a modal dialog. It leaves the page when it is closed. @param {string} label @param {...Child} content */
 export function openDialog(label, ...content) {
@@ -59,8 +63,10 @@ export function affected(items) {
  * @param {Question} question
  * @returns {Promise<Values | null>}
  */
-export function ask(question) {
-  return new Promise((resolve) => new Asking(question, resolve));
+export async function ask(question) {
+  if (asked.has(question.title)) return null; // a double click must not lead to two actions
+  asked.add(question.title);
+  return new Promise((resolve) => new Asking(question, resolve)).finally(() => asked.delete(question.title));
 }
 
 class Asking {
@@ -68,20 +74,24 @@ class Asking {
   #result = null;
   #isBusy = false;
   #isRefused = false;
+  /** The action, while it is under way. @type {Promise<void> | null} */
+  #sending = null;
+  #closed = new AbortController();
   #previews = 0;
   #timer = 0;
 
   /** @param {Question} question @param {(result: Values | null) => void} resolve */
   constructor(question, resolve) {
     const { title, text, content, verb, danger, typed, preview, command } = question;
+    const id = `question-${++forms}`; // one dialog can open over another
     this.question = question;
     this.preview = h("div", { class: "stack", hidden: !preview, "aria-live": "polite" });
     this.error = h("p", { class: "error-line", role: "alert", hidden: true });
     this.command = h("code", { class: "muted command", hidden: !command });
-    this.confirm = h("button", { class: `button ${danger ? "danger" : "primary"}`, form: "question" }, verb);
+    this.confirm = h("button", { class: `button ${danger ? "danger" : "primary"}`, form: id }, verb);
     this.form = h(
       "form",
-      { class: "stack", id: "question", oninput: () => this.#changed(), onsubmit: (event) => this.#submit(event) },
+      { class: "stack", id, oninput: () => this.#changed(), onsubmit: (event) => this.#submit(event) },
       h("h2", {}, title),
       text && h("p", { class: "muted" }, text),
       content,
@@ -93,7 +103,12 @@ class Asking {
     const cancel = h("button", { class: "button", autofocus: true, onclick: () => this.dialog.close() }, "Cancel");
     /** @type {HTMLDialogElement} */
     this.dialog = openDialog(title, this.form, h("footer", {}, cancel, this.confirm));
-    this.dialog.addEventListener("close", () => resolve(this.#result));
+    this.dialog.addEventListener("close", async () => {
+      this.#closed.abort();
+      if (this.#sending) toast("A request that is already sent cannot be cancelled. Its result follows.", "warn");
+      await this.#sending;
+      resolve(this.#result);
+    });
     this.#changed(0);
   }
 
@@ -134,14 +149,22 @@ class Asking {
   }
 
   /** @param {SubmitEvent} event */
-  async #submit(event) {
+  #submit(event) {
     event.preventDefault();
     if (this.#isBusy || this.confirm.disabled) return;
+    this.#sending = this.#send()
+      .catch(reportError)
+      .then(() => {
+        this.#sending = null;
+      });
+  }
+
+  async #send() {
     const { submit } = this.question;
     this.#isBusy = this.error.hidden = true;
     this.#enable();
     try {
-      const report = await submit?.(this.#values);
+      const report = await submit?.(this.#values, this.#closed.signal);
       this.#result = this.#values;
       this.dialog.close();
       if (report) toast(report);
