@@ -173,3 +173,32 @@ async def test_the_durations_of_a_job_lead_to_its_runs(site: Site) -> None:
     assert (found["succeeded"], found["failed"], found["step_ms"]) == (1, 1, 7_200_000)
     assert [(bar["run"], bar["slots"]) for bar in found["bars"]] == [(failed, 2)]
     assert (await site.get("/v1/jobs/nobody/durations")).status == 404
+
+
+async def test_a_run_from_before_a_move_is_retried_although_another_job_has_the_old_name(site: Site) -> None:
+    job = await site.put_job()
+    run_id = await end_run(site, AttemptState.FAILED)
+    assert (await site.ask("POST", f"{JOB}:move", {"name": "hi"})).status == 200
+    await site.put_job()
+    assert (await site.get(f"/v1/runs/{run_id}")).json["job"] == "default/hi"
+    again = (await site.ask("POST", f"/v1/runs/{run_id}:retry")).json
+    assert (again["job"], again["id"].partition("/")[0]) == ("default/hi", job["uid"])
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "keys"),
+    [
+        ("/v1/calendars/gone", {"days": ["sat"]}, {"every": "1h", "calendar": {"exclude": ["gone"]}}),
+        ("/v1/jobs/gone", {"shell": "true"}, {"after": ["gone"]}),
+    ],
+    ids=["calendar", "upstream"],
+)
+async def test_a_revision_that_needs_something_deleted_is_not_restored(site: Site, path, body, keys) -> None:
+    await site.ask("PUT", path, body)
+    assert (await site.ask("PUT", JOB, {"shell": "true"} | keys)).status == 201
+    job = await site.put_job()
+    assert (await site.ask("DELETE", path)).status == 200
+    for dry_run in (True, False):
+        refused = await site.ask("POST", f"{JOB}:rollback", {"dry_run": dry_run})
+        assert (refused.status, "gone" in refused.json["detail"]) == (422, True)
+    assert (await site.get(JOB)).json["revision"] == job["revision"]
