@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.system.processes import cluster_in
+from tests.system.processes import cluster_in, wait_for
 from tests.ui.browser import browser
 from tests.ui.steps import DIALOG, IN_A_BROWSER, confirm, go, open_on, value_of
 
@@ -219,3 +219,14 @@ async def test_an_edited_key_still_expires(cluster, page):
     await confirm(page, "Save")
     [entry] = cluster.request("GET", "/v1/state/default/?values=1")["keys"]
     assert (entry["value"], entry["ttl"]) == (2, "1h30m")
+
+
+async def test_the_retry_of_a_flow_names_a_step_that_has_moved_since(cluster, page):
+    add(cluster, "extract", shell="false")
+    cluster.add_job({"name": "load", "shell": "true", "after": ["extract"]})
+    flow = cluster.request("POST", "/v1/jobs/extract:run", {})["id"]
+    wait_for(lambda: cluster.request("GET", f"/v1/flows/{flow}")["finished_at"], "the end of the flow")
+    cluster.request("POST", "/v1/jobs/load:move", {"name": "publish"})
+    await go(page, f"#/flow/{flow}", "extract")
+    await page.click(".head button", "Retry from step")
+    await page.says(f"{DIALOG} .affected-list", "publish")

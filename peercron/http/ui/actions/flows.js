@@ -14,7 +14,7 @@ export function stepName(flow, key) {
   return splitKey(key).namespace === splitKey(flow.job).namespace ? splitKey(key).name : key;
 }
 
-/** @param {Api.FlowView} flow @param {Api.StepView[]} steps */
+/** @param {Api.FlowView} flow @param {{job: string, state: string}[]} steps */
 function listed(flow, steps) {
   /** @param {string} state */
   const remark = (state) =>
@@ -43,7 +43,8 @@ export async function retryFlow(id, from = "") {
       const keep = kept.length
         ? ` The other ${kept.length === 1 ? "one keeps its result" : `${kept.length} keep their results`}.`
         : "";
-      const steps = flow.steps.filter(({ job }) => again.includes(job));
+      // A job that has joined the chain since, or has been moved, runs too.
+      const steps = again.map((job) => flow.steps.find((step) => step.job === job) ?? { job, state: "new" });
       const usual = await usualLength(path, again);
       return {
         content: [

@@ -90,8 +90,8 @@ function editor(title, key, begin) {
         head({ crumbs: [["Jobs", href("jobs")], ...crumbs], title, actions: notation }),
         h(
           "div",
-          // Input during a save would be lost.
-          { class: "split wide editor", inert: draft.isSaving },
+          // Input during or after a save would be lost.
+          { class: "split wide editor", inert: draft.isSaving || draft.isSaved },
           draft.toml === null ? form(draft, names) : tomlPane(draft),
           preview(draft),
         ),
