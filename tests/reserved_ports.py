@@ -17,7 +17,8 @@ from collections import deque
 from pathlib import Path
 from typing import IO
 
-PORTS = range(10_000, 20_000)
+#: Browsers refuse the port 10080.
+PORTS = range(10_100, 20_000)
 #: No test needs this many ports. All tests together need more than PORTS has, so the oldest ones are released.
 RESERVED_MAX = 200
 TRIES = 100
