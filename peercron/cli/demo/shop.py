@@ -39,9 +39,10 @@ def log(level: str, text: str, pause_s: float = 0.0) -> None:
 
 
 def print_error(kind: type[BaseException], error: BaseException, frames: TracebackType | None) -> None:
-    """Print a traceback with its last line in red. Python colours tracebacks itself only from 3.13 on."""
-    *stack, last = traceback.format_exception(kind, error, frames)
-    sys.stderr.write(f"{''.join(stack)}\x1b[1;31m{last.rstrip()}\x1b[0m\n")
+    """Print the frames of this file, and the error in red. Python colours tracebacks itself only from 3.13 on."""
+    own = [("shop.py", *frame[1:]) for frame in map(tuple, traceback.extract_tb(frames)) if frame[0] == __file__]
+    stack, last = "".join(traceback.format_list(own)), traceback.format_exception_only(kind, error)[-1].rstrip()
+    sys.stderr.write(f"Traceback (most recent call last):\n{stack}\x1b[1;31m{last}\x1b[0m\n")
 
 
 def orders() -> list[Order]:
