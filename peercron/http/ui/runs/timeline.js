@@ -6,7 +6,7 @@ import { h, svg } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { capitalized, counted, short } from "../lib/text.js";
 import { timeTicks } from "../lib/ticks.js";
-import { duration, HOUR, inNotation, moment, now, toMs } from "../lib/time.js";
+import { duration, HOUR, inNotation, MINUTE, moment, now, toMs } from "../lib/time.js";
 import { segments } from "../parts/buttons.js";
 import { chart, mark, measured, textWidth } from "../parts/charts.js";
 import { card, foot, notice, page } from "../parts/layout.js";
@@ -55,7 +55,13 @@ export function timelineView() {
       const nodes = [...new Set([...members, ...bars.map(({ node }) => node)])];
       // Members come first, and then the workers of the newest runs.
       const shown = [...nodes.slice(0, members.length).sort(), ...nodes.slice(members.length, LANES_MAX).sort()];
-      const from = past.next ? toMs(past.runs.at(-1)?.finished_at ?? past.since) : now() - Number(hours()) * HOUR;
+      const first = Math.min(...bars.map((bar) => bar.from));
+      // The runs of a new cluster would be one line at the end of the axis.
+      const isNew = !param("hours") && bars.length > 0 && first > now() - HOUR;
+      const start = isNew ? first - MINUTE : now() - Number(hours()) * HOUR;
+      const from = past.next ? toMs(past.runs.at(-1)?.finished_at ?? past.since) : start;
+      const until = upcoming instanceof Error ? Infinity : toMs(upcoming.until);
+      const coming = until < now() + 23 * HOUR ? `Planned until ${moment(until)}` : "The next 24 hours";
       const note = [
         past.next && `the ${counted(RUNS_READ, "newest run")}`,
         nodes.length > LANES_MAX && `${LANES_MAX} of ${nodes.length} nodes`,
@@ -72,7 +78,7 @@ export function timelineView() {
             { title: "What ran where", note: note.filter(Boolean).join(", "), end, foot: legend },
             h("div", { class: "body" }, drawing),
           ),
-          card({ title: "The next 24 hours", note: "runs per minute" }, loaded(upcoming, planned)),
+          card({ title: coming, note: "runs per minute" }, loaded(upcoming, planned)),
           card({ title: "Last outcome of each job on each node" }, matrix(nodes, bars)),
         ),
         foot("job next"),
