@@ -102,6 +102,15 @@ def last_shown_line(output: str) -> str:
     return next(rows_from_end(output), "").strip()
 
 
+def last_unindented_line(output: str) -> str:
+    r"""Return the last line that is not indented, because the frames of a stack trace are. If all are, the last one.
+
+    >>> last_unindented_line("start\njava.io.IOException: disk full\n\tat Main.run(Main.java:7)\n\n")
+    'java.io.IOException: disk full'
+    """
+    return next((row for row in rows_from_end(output) if not row[0].isspace()), "").strip() or last_shown_line(output)
+
+
 def _columns_of(character: str) -> int:
     if unicodedata.category(character) in ("Mn", "Me", "Cf"):
         return 0

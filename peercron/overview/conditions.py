@@ -22,7 +22,10 @@ FAILING_KINDS: Final = frozenset({ProblemKind.FAILED, ProblemKind.MISSED})
 OVERDUE_KINDS: Final = frozenset(
     {ProblemKind.LATE, ProblemKind.LONG, ProblemKind.NO_SUCCESS, ProblemKind.STALLED, ProblemKind.FLOW_LATE}
 )
-_OF_OUTCOMES: Final = {b'"succeeded"': Condition.SUCCEEDED, b'"cancelled"': Condition.CANCELLED}
+#: A job can have failed without an open problem, for example before it was moved.
+_OF_OUTCOMES: Final = {b'"succeeded"': Condition.SUCCEEDED, b'"cancelled"': Condition.CANCELLED} | {
+    f'"{outcome.value}"'.encode(): Condition.FAILING for outcome in FAILURES
+}
 _BAD_OUTCOMES: Final = (*FAILURES, RunState.MISSED)
 
 

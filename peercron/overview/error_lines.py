@@ -7,7 +7,7 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.runs import find_run
-from peercron.core.views.shard_summaries import last_unindented_line
+from peercron.core.terminal_text import last_unindented_line
 from peercron.text.control_characters import printable
 from peercron.text.credentials import without_run_tokens
 

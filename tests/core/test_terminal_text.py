@@ -2,8 +2,7 @@
 
 import pytest
 
-from peercron.core.terminal_text import last_shown_line
-from peercron.core.views.shard_summaries import last_unindented_line
+from peercron.core.terminal_text import last_shown_line, last_unindented_line
 
 OUTPUTS = [
     "start\n\x1b[1;31mFATAL\x1b(B\x1b[m disk full\n",

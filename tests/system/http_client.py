@@ -86,4 +86,4 @@ def decoded(content: bytes) -> Json:
 
 
 def revision_of(etag: str | None) -> int | None:
-    return int(etag.strip('"')) if etag else None
+    return int(etag.strip('"')) if etag and etag.strip('"').isdecimal() else None  # other ETags are hashes

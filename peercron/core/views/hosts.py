@@ -15,12 +15,12 @@ from peercron.core.queries.packed_runs import unpack_entry
 from peercron.core.queries.runs import live_runs
 from peercron.core.queries.workers import workers_of
 from peercron.core.reasons import words
+from peercron.core.terminal_text import last_unindented_line
 from peercron.core.views.json_rows import instant
 from peercron.core.views.shard_summaries import (
     FAILED_STATES,
     ShardRow,
     is_cut_off,
-    last_unindented_line,
     shard_rows,
     shard_summary,
 )

@@ -25,13 +25,13 @@ from peercron.core.reasons import code_of, words
 from peercron.core.reasons.outcomes import attempt_code, outcome_code
 from peercron.core.schedule.moved_slots import upcoming_slot_of
 from peercron.core.schedule.slots import ScheduleError
+from peercron.core.terminal_text import last_unindented_line
 from peercron.core.views.disconnected_attempts import disconnection, earliest_move_ms
 from peercron.core.views.shard_summaries import (
     ERROR_CHARS_MAX,
     FAILED_STATES,
     ShardRow,
     is_cut_off,
-    last_unindented_line,
     shard_rows,
     shard_summary,
 )

@@ -14,7 +14,7 @@ from peercron.core.placement.shard_actions import live_shards, member_of_shard
 from peercron.core.queries.disconnected_attempts import is_disconnected
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.reasons import parts_of, words
-from peercron.core.terminal_text import last_shown_line, rows_from_end
+from peercron.core.terminal_text import last_unindented_line
 from peercron.core.views.name_lists import NAMES_SHOWN
 
 if TYPE_CHECKING:
@@ -86,15 +86,6 @@ def nodes_by_reason(nodes: Iterable[tuple[str, str]]) -> list[NodesWithReason]:
         groups.setdefault(reason, []).append(name)
     largest = sorted(groups.items(), key=lambda group: -len(group[1]))[:GROUPS_MAX]
     return [{"reason": words(reason), "count": len(names), "nodes": names[:NAMES_SHOWN]} for reason, names in largest]
-
-
-def last_unindented_line(output: str) -> str:
-    r"""Return the last line that is not indented, because the frames of a stack trace are. If all are, the last one.
-
-    >>> last_unindented_line("start\njava.io.IOException: disk full\n\tat Main.run(Main.java:7)\n\n")
-    'java.io.IOException: disk full'
-    """
-    return next((row for row in rows_from_end(output) if not row[0].isspace()), "").strip() or last_shown_line(output)
 
 
 def _failures(

@@ -101,6 +101,7 @@ test("ticks are round and reach the largest value", () => {
 test("a sentence of the node gets the same notation, but what it quotes does not", () => {
   const expected = {
     "starts 9m45s827ms after its slot (jitter)": "starts 9 min 46 s after its slot (jitter)",
+    "first noticed 5h 35m ago": "first noticed 5 h 35 min ago",
     "paused until 2026-12-16T05:00:00.000Z": "paused until Wed 06:00",
     "waits since 2026-12-15 05:00:00 UTC, for 2h": "waits since 06:00, for 2 h",
     "timed out after 15m: no row for 5m at 2026-12-15T05:00:00Z":

@@ -20,7 +20,7 @@ export function silence(subjects) {
     text: "Nobody gets alerts until the end. Problems that are still open then are reported.",
     content: [subjects.length > 1 && affected(subjects.map((subject) => ["warn", short(subject)])), endAndNoteFields()],
     verb: "Silence",
-    command: (values) => `alert silence ${names(subjects[0])}${flagsOf(values)}`,
+    command: subjects.length > 1 ? undefined : (values) => `alert silence ${names(subjects[0])}${flagsOf(values)}`,
     async submit(values, closed) {
       endOf(values);
       await silenceAll(values, closed);

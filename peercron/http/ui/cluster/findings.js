@@ -5,6 +5,7 @@ import { read } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { capitalized, counted } from "../lib/text.js";
+import { inNotation } from "../lib/time.js";
 import { button } from "../parts/buttons.js";
 import { card, foot, page } from "../parts/layout.js";
 import { empty } from "../parts/states.js";
@@ -48,7 +49,7 @@ function row({ where, what, advice }, look) {
     "li",
     { "data-row": true },
     stateIcon(look, ""),
-    h("p", {}, subject(where), ": ", what),
+    h("p", {}, subject(where), ": ", inNotation(what)),
     h("code", { class: "below muted" }, advice),
   );
 }

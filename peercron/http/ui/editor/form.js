@@ -65,7 +65,7 @@ export function form(draft, names) {
       { class: "row" },
       icon("right"),
       h("b", {}, "More keys"),
-      muted("variables, params, calendars, pools, missed slots"),
+      muted("variables, params, calendars, pools, missed slots, kind of task"),
     ),
     h("div", { class: "fields" }, moreKeys(controls, names)),
   );

@@ -10,6 +10,7 @@ import { DAY, HOUR, MINUTE, now, SECOND } from "../lib/time.js";
 import { health } from "../parts/alarms.js";
 import { linkButton, segments } from "../parts/buttons.js";
 import { head, page } from "../parts/layout.js";
+import { knownNamespaces } from "../parts/navigation.js";
 import { phoneSearch } from "../parts/palette.js";
 import { empty } from "../parts/states.js";
 import { dotted, nameLink, stateIcon, time } from "../parts/status.js";
@@ -183,7 +184,7 @@ function noProblems(found) {
   const text = hasRuns ? `${countsText(found)} in this period.` : "No run has ended in this period.";
   return empty(
     { icon: "ok", title: "No problem is open", text },
-    !hasRuns && linkButton("Show the jobs", href("jobs")),
+    !hasRuns && (knownNamespaces().length ? linkButton("Show the jobs", href("jobs")) : linkButton("Create a job", href("new"), { scope: "jobs" })),
   );
 }
 

@@ -121,7 +121,7 @@ export function relative(instant, from = now()) {
 }
 
 /** An instant in UTC, or a duration such as "9m45s827ms", as a word of a sentence. */
-const NODES_NOTATION = /(?<= )(?:(\d{4}-\d\d-\d\d)[T ]([\d:.]+)(?:Z| UTC)|(?:\d+(?:ms|[dhms]))+)(?=$|[ ,;)])/g;
+const NODES_NOTATION = /(?<= )(?:(\d{4}-\d\d-\d\d)[T ]([\d:.]+)(?:Z| UTC)|\d+(?:ms|[dhms])(?: ?\d+(?:ms|[dhms]))*)(?=$|[ ,;)])/g;
 /** @type {Record<string, number>} */
 const UNIT_MS = { d: DAY, h: HOUR, m: MINUTE, s: SECOND, ms: 1 };
 
@@ -134,7 +134,7 @@ export function inNotation(sentence, from = now()) {
   const rewritten = own.replace(NODES_NOTATION, (found, day, time) => {
     if (day) return moment(`${day}T${time}Z`, { from });
     return duration(
-      [...found.matchAll(/(\d+)(\D+)/g)].reduce((sum, [, count, unit]) => sum + Number(count) * UNIT_MS[unit], 0),
+      [...found.matchAll(/(\d+)([a-z]+)/g)].reduce((sum, [, count, unit]) => sum + Number(count) * UNIT_MS[unit], 0),
     );
   });
   return rewritten + sentence.slice(own.length);

@@ -101,7 +101,7 @@ export function runsView() {
       return read(`/v1/history${query({ ...filters, limit: ROWS })}`, signal);
     },
     draw({ runs, next, missing }) {
-      const flags = ["job", "state", "node", "since"].map((name) => param(name) && ` --${name} ${quoted(param(name))}`);
+      const flags = ["job", "state", "node"].map((name) => param(name) && ` --${name} ${quoted(param(name))}`);
       const clear = () => live.setParams({ job: "", state: "", node: "", since: "3650d", until: "", after: "" });
       const none = empty(
         { title: "No run matches" },
@@ -122,7 +122,7 @@ export function runsView() {
           pager(next),
         ),
         foot(
-          `run list${flags.join("")}`,
+          `run list${flags.join("")} --since ${quoted(param("since") || "24h")}`,
           keyHints([
             [["j", "k"], "move"],
             [["x"], "select"],

@@ -58,7 +58,7 @@ function search() {
           filter("Period", "since", PERIODS),
         ),
         page({ class: "flush" }, found ? loaded(found, (lines) => results(text, lines)) : start),
-        foot(`logs grep ${quoted(text)}`),
+        foot(`logs grep ${quoted(text || "TEXT")} --since ${quoted(param("since") || "24h")}`),
       ];
     },
   };

@@ -57,7 +57,7 @@ export function tokensView() {
       // The first token is made on the command line: it locks out everybody who lacks it.
       const text = [
         "Anyone who reaches a node can run commands on all nodes. Create the first token with ",
-        h("code", {}, "peercron token create"),
+        h("code", {}, "peercron token create NAME --scope admin"),
         ".",
       ];
       const list = table({ label: "Tokens", columns: TOKEN_COLUMNS, rows: tokens, key: ({ name }) => name });
