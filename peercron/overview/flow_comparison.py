@@ -17,7 +17,7 @@ from peercron.history.failed_slots import DURATIONS_MIN
 from peercron.history.queries import find_run
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
 from peercron.node.port import NodePort
-from peercron.overview.error_lines import FAILURES, error_line
+from peercron.overview.error_lines import FAILURES, error_line, error_line_by_id
 from peercron.units import parse_instant_ms
 
 #: The flows of a job are listed in pages of this size. The usual times come from a page and the one before it.
@@ -98,10 +98,19 @@ async def _same_errors(
     """Return, for each failed step, the newest earlier flow in which it failed with the same error line."""
     failed = [step["job"] for step in flow["steps"] if step["state"] in _FAILED][:FAILED_STEPS_MAX]
 
+    runs = {
+        (of["id"], job): step["run"]
+        for of in (flow, *earlier)
+        for job in failed
+        if (step := steps[of["id"]].get(job)) and step["run"] and step["state"] in _FAILED
+    }
+    # The history has only the very last line, which may be a frame of a stack trace. So the state comes first.
+    kept = {run_id: error_line_by_id(node.state, run_id) async for run_id in iterate_cooperatively(runs.values())}
+
     def line(connection: sqlite3.Connection, of: api.FlowView, job: str) -> str:
-        step = steps[of["id"]].get(job)
-        row = find_run(connection, step["run"]) if step and step["run"] and step["state"] in _FAILED else None
-        return "" if row is None else error_line(row.last_line)
+        run_id = runs.get((of["id"], job), "")
+        row = find_run(connection, run_id) if run_id and not kept[run_id] else None
+        return kept.get(run_id, "") if row is None else error_line(row.last_line)
 
     def search(connection: sqlite3.Connection) -> dict[str, api.FlowView]:
         lines = {job: line(connection, flow, job) for job in failed}

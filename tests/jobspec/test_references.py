@@ -8,10 +8,10 @@ from peercron.core.command_result import Done, Refused
 from peercron.core.commands.jobs import PutJob
 from peercron.doctor.secrets_preview import notes_on_secrets
 from peercron.errors import ConfigError
-from peercron.http.routes.job_summaries import task_text
 from peercron.jobspec.parse import read_document
 from peercron.jobspec.references import with_references_apart
 from peercron.jobspec.render import render_job
+from peercron.overview.job_summaries import task_text
 
 HTTP = {
     "method": "GET",

@@ -12,7 +12,7 @@ from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_runs import id_of_packed, unpack_entry, unpack_run
 from peercron.core.queries.runs import attempts_of, packed_since
 from peercron.core.queries.workers import worker_named
-from peercron.core.terminal_text import last_unindented_line
+from peercron.core.terminal_text import last_shown_line
 
 #: The last line of a run's output is cut to this length.
 LAST_LINE_LENGTH_MAX: Final = 200
@@ -137,5 +137,5 @@ def marks_of_node(state: ClusterState, name: str) -> tuple[str, ...]:
 
 
 def _last_line(output: str) -> str:
-    """Return the error line as plain text: the last one, but no frame of a stack trace and no indented hint."""
-    return last_unindented_line(output)[:LAST_LINE_LENGTH_MAX]
+    """Return the last line that shows any text, as plain text."""
+    return last_shown_line(output)[:LAST_LINE_LENGTH_MAX]

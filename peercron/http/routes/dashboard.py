@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import zlib
+from collections.abc import Iterable
 from dataclasses import dataclass
 from importlib import resources
 from typing import Final
@@ -84,10 +85,20 @@ def _read_files() -> dict[str, DashboardFile]:
         if content_type is None:
             continue
         body = without_comments(path.read_bytes()) if name.endswith((".js", ".css")) else path.read_bytes()
-        if name == "index.html":  # the style sheet reaches only icons that are a part of the page
-            body = body.replace(b"<!-- icons.svg -->", paths["icons.svg"].read_bytes())
+        if name == "index.html":
+            body = _completed_page(body, paths["icons.svg"].read_bytes(), paths)
         files[name] = DashboardFile(content_type, body, zlib.compress(body, 9), content_etag(body))
     return files
+
+
+def _completed_page(page: bytes, icons: bytes, names: Iterable[str]) -> bytes:
+    """Insert the icons, which the style sheet reaches only within the page, and name the modules that all views share.
+
+    Otherwise the browser would learn of each module only when the one that imports it has arrived.
+    """
+    shared = sorted(name for name in names if name.startswith(("lib/", "parts/")))
+    links = "".join(f'<link rel="modulepreload" href="ui/{name}">' for name in shared)
+    return page.replace(b"<!-- icons.svg -->", icons).replace(b"<!-- shared modules -->", links.encode())
 
 
 @serves_response(api.PAGE)

@@ -18,7 +18,7 @@ import { VIEWS } from "./views.js";
 /** The last view stays for this time while the next one loads. Then a skeleton takes its place. */
 const SKELETON_MS = 300;
 /** After this time the scripts of all views are loaded, so that each opens also when the node no longer answers. */
-const PRELOAD_MS = 1500;
+const PRELOAD_MS = 2000;
 
 /** The entry of the history that is open. */
 let shown = { hash: "", path: "", entry: 0, openedAt: 0, isDrawn: false };
@@ -89,6 +89,7 @@ function drawView() {
   if (!hasData && !viewProblem && performance.now() < shown.openedAt + SKELETON_MS) return;
   if (view !== drawnView) {
     container.replaceChildren();
+    if (!drawnView) setTimeout(preloadViews, PRELOAD_MS);
     if (drawnView && !document.querySelector("dialog[open]")) container.focus();
     drawnView = view;
   }
@@ -106,6 +107,11 @@ function drawView() {
   shown.isDrawn = true;
 }
 
+async function preloadViews() {
+  // One after another, so that the requests of the open view need not wait.
+  for (const { load } of Object.values(VIEWS)) await load().catch(() => null);
+}
+
 applyTheme();
 listenToKeys();
 live.redraw = redraw;
@@ -115,4 +121,3 @@ window.addEventListener("hashchange", openAddress);
 window.addEventListener("beforeunload", (event) => live.view?.hasDraft?.() && event.preventDefault());
 live.start();
 await openAddress();
-setTimeout(() => Promise.allSettled(Object.values(VIEWS).map(({ load }) => load())), PRELOAD_MS);

@@ -298,6 +298,7 @@ def test_a_run_and_its_ledger_entry_record_who_has_done_the_work() -> None:
         *(run.id, job(state).uid, "default/job", SLOT, False, RunState.RUNNING, SLOT),
         attempts=run.attempts,
         definition=job(state).definition,
+        revision_number=1,
     )
     done(state, CancelRun(run.id))
     done(state, finished(only_run(state), AttemptState.CANCELLED), SLOT + 5)
@@ -313,7 +314,7 @@ def test_a_run_and_its_ledger_entry_record_who_has_done_the_work() -> None:
     )
     token = attempt_of(run).token
     assert entries(state)[SLOT] == LedgerEntry(
-        *(run.id, SLOT, False, RunState.CANCELLED, why, 1, "id-a", token, SLOT + 5)
+        *(run.id, SLOT, False, RunState.CANCELLED, why, 1, "id-a", token, SLOT + 5), revision_number=1
     )
 
 

@@ -99,6 +99,7 @@ def test_the_view_of_a_run_has_all_its_data() -> None:
         "not_before": None,
         "finished_at": instant(SLOT),
         "checkpoint_bytes": 0,
+        "revision_number": 1,
         "mode": "single",
         "attempts": [
             {

@@ -23,9 +23,13 @@ async def test_every_file_is_served_without_a_leader_and_with_an_etag(site: Site
     for name in NAMES:
         path = "/" if name == "index.html" else f"/ui/{name}"
         answer = await site.get(path)
-        source = (FOLDER / name).read_bytes().replace(b"<!-- icons.svg -->", (FOLDER / "icons.svg").read_bytes())
-        expected = without_comments(source) if name.endswith((".js", ".css")) else source
-        assert (answer.status, answer.body) == (200, expected), name
+        source = (FOLDER / name).read_bytes()
+        assert answer.status == 200, name
+        if name == "index.html":
+            assert (FOLDER / "icons.svg").read_bytes() in answer.body
+            assert b'<link rel="modulepreload" href="ui/lib/dom.js">' in answer.body
+        else:
+            assert answer.body == (without_comments(source) if name.endswith((".js", ".css")) else source), name
         assert answer.headers["Content-Security-Policy"].startswith("default-src 'self';")
         assert answer.headers["X-Content-Type-Options"] == "nosniff"
         assert (answer.headers["Cache-Control"], answer.headers["Vary"]) == ("no-cache", "Accept-Encoding")

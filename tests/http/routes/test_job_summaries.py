@@ -129,12 +129,11 @@ async def test_of_many_jobs_each_namespace_lists_those_that_need_attention(site:
     assert (await site.get("/v1/overview/namespaces?open=crm")).status == 400
 
 
-async def test_a_moved_job_is_still_failing_and_has_the_error_line_of_its_history(site: Site) -> None:
+async def test_a_moved_job_is_still_failing(site: Site) -> None:
     await site.put_job("old")
     run_id = (await site.ask("POST", "/v1/jobs/old:run")).json["id"]
     await site.node.finish_attempt(run_id, "psql: connection refused\n\tIs the server running?\n", 2)
-    [row] = (await site.get("/v1/history")).json["runs"]
     assert (await site.ask("POST", "/v1/jobs/old:move", {"name": "new", "shell": "true"})).status == 200
     [job] = (await site.get("/v1/overview/jobs")).json["jobs"]
     assert (job["key"], job["condition"]) == ("default/new", "failing")
-    assert job["last_line"] == row["last_line"] == "psql: connection refused"
+    assert job["last_line"] == "psql: connection refused"

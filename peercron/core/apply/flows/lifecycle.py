@@ -53,6 +53,7 @@ def adopt_live_runs(state: ClusterState, job: Job) -> None:
         if not run.flow:
             flow_id = begin_flow(state, job, run.id, run.slot_ms, run.params)
             state.runs[run_id] = replace(run, flow=flow_id)
+            state.touch(run.job_uid)
             add_run(state, state.runs[run_id])
 
 

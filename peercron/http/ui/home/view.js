@@ -184,7 +184,10 @@ function noProblems(found) {
   const text = hasRuns ? `${countsText(found)} in this period.` : "No run has ended in this period.";
   return empty(
     { icon: "ok", title: "No problem is open", text },
-    !hasRuns && (knownNamespaces().length ? linkButton("Show the jobs", href("jobs")) : linkButton("Create a job", href("new"), { scope: "jobs" })),
+    !hasRuns &&
+      (knownNamespaces().length
+        ? linkButton("Show the jobs", href("jobs"))
+        : linkButton("Create a job", href("new"), { scope: "jobs" })),
   );
 }
 

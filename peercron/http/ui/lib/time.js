@@ -121,7 +121,8 @@ export function relative(instant, from = now()) {
 }
 
 /** An instant in UTC, or a duration such as "9m45s827ms", as a word of a sentence. */
-const NODES_NOTATION = /(?<= )(?:(\d{4}-\d\d-\d\d)[T ]([\d:.]+)(?:Z| UTC)|\d+(?:ms|[dhms])(?: ?\d+(?:ms|[dhms]))*)(?=$|[ ,;)])/g;
+const NODES_NOTATION =
+  /(?<= )(?:(\d{4}-\d\d-\d\d)[T ]([\d:.]+)(?:Z| UTC)|\d+(?:ms|[dhms])(?: ?\d+(?:ms|[dhms]))*)(?=$|[ ,;)])/g;
 /** @type {Record<string, number>} */
 const UNIT_MS = { d: DAY, h: HOUR, m: MINUTE, s: SECOND, ms: 1 };
 

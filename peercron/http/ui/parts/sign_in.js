@@ -36,7 +36,11 @@ function typedToken(problem) {
     "form",
     { class: "stack", id: "sign-in", onsubmit },
     h("h2", {}, "This cluster requires an access token"),
-    h("p", { class: "muted" }, token.get() ? capitalized(problem.message) : "An admin makes one with peercron token create."),
+    h(
+      "p",
+      { class: "muted" },
+      token.get() ? capitalized(problem.message) : "An admin makes one with peercron token create.",
+    ),
     field("Access token", secret, { hint: "It is kept until you close all tabs with this page." }),
   );
   const dialog = openDialog(

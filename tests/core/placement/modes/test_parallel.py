@@ -563,6 +563,7 @@ def test_a_shard_has_the_parameters_and_the_definition_of_its_run() -> None:
         shard=1,
         shards=2,
         member="id-b",
+        revision_number=1,
     )
 
 
