@@ -27,7 +27,7 @@ async def page(cluster, tmp_path):
 
 @pytest.mark.parametrize("queue", ["mail", "mail-dead"])
 async def test_dead_letters_are_replayed_from_the_page_of_either_queue(cluster, page, queue):
-    cluster.request("PUT", MAIL, {"max_attempts": 1})
+    cluster.request("PUT", MAIL, {"max_attempts": 1, "dead_letters": "mail-dead"})
     item = cluster.request("POST", f"{MAIL}/items", {"payload": 1})["id"]
     token = cluster.request("POST", f"{MAIL}:receive", {})["token"]
     cluster.request("POST", f"{MAIL}/items/{item}:nack", {"token": token})
