@@ -111,7 +111,7 @@ class ComparedFlow(FlowOfSlot):
 
 
 class UsualStep(TypedDict):
-    """What is usual for a step. A median is null if the step has succeeded fewer than five times.
+    """The usual times of a step. A median is null if the step has succeeded fewer than five times.
 
     start_ms: median time from the start of the flow to the start of the step
     took_ms: median duration

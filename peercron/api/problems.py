@@ -117,7 +117,7 @@ class EndedProblem(TypedDict):
 
 
 class Problems(TypedDict):
-    """What needs attention now, and what has ended by itself.
+    """The open problems, and those that have ended by themselves.
 
     problems: failures first, each kind with the newest first; silenced ones last
     total: number of all problems that are not silenced
@@ -173,7 +173,7 @@ class RunningRun(TypedDict):
 
 
 class Activity(TypedDict):
-    """What has run, what runs, and what runs next.
+    """Past, live and coming runs.
 
     steps: the oldest first; empty if the history cannot be read
     history_error: why this node cannot read its history; empty: it can

@@ -45,7 +45,7 @@ class Case(NamedTuple):
 
 
 class Cause(NamedTuple):
-    """What the cases of one group have in common."""
+    """The cause that the cases of one group have in common."""
 
     kind: str
     is_of_jobs: bool

@@ -1,4 +1,4 @@
-"""What people do and see on every page of the dashboard."""
+"""Steps that the browser tests of all views share."""
 
 import json
 

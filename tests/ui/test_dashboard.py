@@ -1,4 +1,4 @@
-"""What all views of the dashboard share, in a real browser: alarms, access tokens, keys, and text that stays text."""
+"""The frame of the dashboard in a real browser: alarms, access tokens, keys, and text that stays text."""
 
 import json
 from urllib.parse import quote
