@@ -42,12 +42,15 @@ def test_the_compose_file_fits_the_specification() -> None:
     assert result.returncode == 0, result.stdout + result.stderr
 
 
-def test_docker_compose_accepts_the_file(tmp_path: Path) -> None:
+def test_docker_compose_accepts_the_file() -> None:
     """Check the file with docker compose itself, if it is installed. The Docker engine need not run."""
-    probe = ["docker", "compose", "version"]
-    if shutil.which("docker") is None or subprocess.run(probe, capture_output=True, check=False).returncode:
+    program = ["docker-compose"] if shutil.which("docker-compose") else ["docker", "compose"]
+    if (
+        not shutil.which(program[0])
+        or subprocess.run([*program, "version"], capture_output=True, check=False).returncode
+    ):
         pytest.skip("docker compose is not installed")
-    command = ["docker", "compose", "-f", str(COMPOSE), "config", "--quiet"]
+    command = [*program, "-f", str(COMPOSE), "config", "--quiet"]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stderr
 

@@ -56,14 +56,19 @@ class Podman:
         (config / "storage.conf").write_text(
             f'[storage]\ndriver = "vfs"\ngraphroot = "{folder}/root"\nrunroot = "{folder}/run"\n'
         )
+        # By default podman raises these limits, which fails for a root without CAP_SYS_RESOURCE.
+        limits = ["nofile=1024:1024", "nproc=4096:4096"]
+        # crun does not support hosts with control groups of both versions.
+        runtime = "runc" if shutil.which("runc") else "crun"
         (config / "containers.conf").write_text(
-            f'[engine]\ntmp_dir = "{folder}/tmp"\nlock_type = "file"\nevents_logger = "file"\n'
+            f"[containers]\ndefault_ulimits = {json.dumps(limits)}\n"
+            f'[engine]\nruntime = "{runtime}"\ntmp_dir = "{folder}/tmp"\nlock_type = "file"\nevents_logger = "file"\n'
             f'[network]\nnetwork_config_dir = "{folder}/networks"\n'
         )
         self.variables = {
             "HOME": str(folder),
             "CONTAINERS_STORAGE_CONF": str(config / "storage.conf"),
-            "CONTAINERS_CONF_OVERRIDE": str(config / "containers.conf"),
+            "CONTAINERS_CONF": str(config / "containers.conf"),  # podman 4.3 ignores CONTAINERS_CONF_OVERRIDE
             "DOCKER_HOST": f"unix://{self.socket}",
             "DOCKER_CONFIG": str(folder / ".docker"),
             "PATH": f"{Path(program).parent}:{os.environ['PATH']}",
