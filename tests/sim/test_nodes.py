@@ -66,12 +66,10 @@ def test_all_flows_of_backfills_run_once_the_faults_have_ended(seed: int) -> Non
 @pytest.mark.slow
 @pytest.mark.parametrize("letter", LONG)
 def test_promises_hold_with_faults_that_take_long(letter: str) -> None:
-    faults = 0
     for seed in range(3):
         result = run(plan_of(seed, letter, SECONDS))
         assert result.findings == []
-        faults += result.faults
-    assert faults > 0
+        assert result.faults > 0
 
 
 @pytest.mark.slow

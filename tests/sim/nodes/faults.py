@@ -83,6 +83,10 @@ class Faults:
             host.rate = 1 + self.rng.uniform(-0.0098, 0.0098) * self.rng.choice((0, 1))
             host.wall_offset_ms = self.rng.randint(-SPREAD_MS, SPREAD_MS)
 
+    def has(self, letter: str) -> bool:
+        """Return whether bursts can contain this fault."""
+        return letter in self._faults
+
     def burst(self, seconds: float) -> None:
         """Inject faults for a while, then end them all."""
         kinds = [letter for letter in self.letters if letter in self._faults]

@@ -8,6 +8,7 @@ never join or leave a cluster. So the mutants that break the rules for joining a
 from __future__ import annotations
 
 import asyncio
+import inspect
 import math
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
@@ -58,6 +59,15 @@ class Mutant:
 
 
 def instead(owner: Any, name: str, mutant: Any) -> Broken:
+    """Return a function that puts `mutant` in the place of `owner.name`.
+
+    Raises TypeError if a function lacks parameters of its original. It would crash the node and break no rule.
+    """
+    if inspect.isfunction(mutant) and inspect.isfunction(original := getattr(owner, name)):
+        parameters = inspect.signature(original).parameters.values()
+        named = {each.name: None for each in parameters if each.kind is each.KEYWORD_ONLY}
+        positional = [None for each in parameters if each.kind <= each.POSITIONAL_OR_KEYWORD]
+        inspect.signature(mutant).bind(*positional, **named)
     return lambda: patch.object(owner, name, mutant)
 
 

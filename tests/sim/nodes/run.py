@@ -182,11 +182,11 @@ class Simulation:
         time.run(10)
         while time.now_s < self.plan.seconds:
             self._calm(rng.uniform(5, 40))
-            if "z" in self.plan.faults and rng.random() < 0.15 and self._all_well():
+            if self._is_turn_of("z", 0.15):
                 self.faults.clock_trouble()
-            elif "j" in self.plan.faults and rng.random() < 0.3 and self._all_well():
+            elif self._is_turn_of("j", 0.3):
                 self._burst_of_jobs()
-            elif "y" in self.plan.faults and rng.random() < 0.15 and self._all_well():
+            elif self._is_turn_of("y", 0.15):
                 self.faults.count += 1
                 self.copied_data.copy_one()
             else:
@@ -197,6 +197,16 @@ class Simulation:
                 break
         self._end()
         return self._result()
+
+    def _is_turn_of(self, letter: str, chance: float) -> bool:
+        """Return whether a fault that needs a healthy cluster comes now.
+
+        The only fault of a plan comes each time, unless bursts contain it. The plan might otherwise have no fault.
+        """
+        if letter not in self.plan.faults:
+            return False
+        is_only = self.plan.faults == letter and not self.faults.has(letter)
+        return (self.cluster.rng.random() < chance or is_only) and self._all_well()
 
     def _calm(self, seconds: float) -> None:
         self.cluster.time.run(seconds)

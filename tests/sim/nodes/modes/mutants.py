@@ -139,8 +139,8 @@ def by_the_last(state: ClusterState, job: Any, run: Run, candidates: Any) -> Any
     return Choice(standby.in_order(state, job.definition, candidates)[-1], "the last")
 
 
-def settles_all(state: ClusterState, token: int, reason: str, *, done: bool) -> None:
-    del done
+def settles_all(state: ClusterState, token: int, reason: str, *, done: bool, delay_ms: int = 0) -> None:
+    del done, delay_ms
     settle_item(state, token, reason, done=True)
 
 
