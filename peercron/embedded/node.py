@@ -38,6 +38,7 @@ JOBS_END_S: Final = 5.0
 STOP_S: Final = 40.0
 #: Pause between two checks whether the cluster has a leader, and the timeout of one check.
 POLL_S, STATUS_S = 0.1, 2.0
+FOUNDERS_MISSING: Final = "start the founders that have not joined"
 
 log = logging.getLogger(__name__)
 
@@ -242,16 +243,20 @@ class Node:
         self._application.start_node = starter.try_start
 
     async def ready(self, timeout_s: float = 30.0) -> None:
-        """Wait until there is a leader, and the node has caught up. Raises TimeoutError after `timeout_s` seconds."""
+        """Wait until there is a leader, the node has caught up, and all founders of a new cluster have joined.
+
+        Raises TimeoutError after `timeout_s` seconds.
+        """
         clock = SystemClock()
         until_s = clock.monotonic() + timeout_s
-        while reason := await asyncio.to_thread(self._why_no_leader, min(STATUS_S, timeout_s)):
+        while reason := await asyncio.to_thread(self._why_not_ready, min(STATUS_S, timeout_s)):
             if clock.monotonic() + POLL_S > until_s:
-                raise TimeoutError(f"the cluster has no leader after {timeout_s:g} s: {reason}")
+                what = "is not ready" if reason.startswith(FOUNDERS_MISSING) else "has no leader"
+                raise TimeoutError(f"the cluster {what} after {timeout_s:g} s: {reason}")
             await asyncio.sleep(POLL_S)
 
-    def _why_no_leader(self, timeout_s: float) -> str:
-        """Return "" if the cluster has a leader."""
+    def _why_not_ready(self, timeout_s: float) -> str:
+        """Return "" if the cluster takes calls."""
         if self._is_worker and self.enabled:  # its token cannot read the status
             return "" if self._address else "the worker has not joined yet; the application's log says why"
         location = self._application.locate()
@@ -269,7 +274,9 @@ class Node:
                 replace(connection, addresses=connection.addresses[:1]).request("GET", "/readyz")
         except PeercronError:
             return "the node of this host has not caught up with it yet"
-        return ""
+        # A new cluster stays at feature level 1, which has no queues, until it knows the level of each founder.
+        missing = [member["name"] for member in status["members"] if member.get("level", 1) is None]
+        return f"{FOUNDERS_MISSING}: {', '.join(missing)}" if missing and status["level"] == 1 else ""
 
 
 def _recovery_options(recover_after: str | timedelta | None, expect: int) -> list[str]:

@@ -83,7 +83,7 @@ class NodeInThread:
             return self._client
 
     def ready(self, timeout_s: float = 30.0) -> None:
-        """Wait until the cluster has a leader. Raises TimeoutError after `timeout_s` seconds."""
+        """Wait until the cluster takes calls; see `Node.ready`. Raises TimeoutError after `timeout_s` seconds."""
         # `asyncio.run` would replace the handler of SIGINT in the main thread, by which uWSGI ends its workers.
         with closing(asyncio.new_event_loop()) as loop:
             loop.run_until_complete(self._node.ready(timeout_s))

@@ -14,7 +14,7 @@ from peercron.core.apply.idempotency import LEVEL as ONCE_LEVEL
 from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done, Refusal
 from peercron.core.commands import Command, Proposal
-from peercron.core.feature_level import level_of_named_field
+from peercron.core.feature_level import level_of_named_field, objection
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
 from peercron.core.reasons import words
@@ -89,7 +89,10 @@ class NodeApi:
     # Methods that read and change the replicated state.
 
     async def propose(self, command: Command, timeout_s: float, once: Once | None = None, by: str = "") -> Done:
-        """Wait for a leader and for this node's session, then submit the command. Retry if the session was replaced."""
+        """Wait for a leader and for this node's session, then submit the command. Retry if the session was replaced.
+
+        In a new cluster, a command that needs a higher feature level also waits for the remaining founders.
+        """
         node = self._node
         until_s = node.clock.monotonic() + timeout_s
         while True:
@@ -98,6 +101,8 @@ class NodeApi:
                 await node.leadership.wait_for_leader(timeout_s)
             if not node.sessions.is_open:
                 await self._wait_for_session(until_s)
+            if self.state.level == 1:
+                await self._wait_for_founders(command, until_s)
             left_s = max(0.0, until_s - node.clock.monotonic())
             supported_once = once if self.state.level >= ONCE_LEVEL else None
             supported_by = by if self.state.level >= AUDIT_LEVEL else ""
@@ -134,6 +139,17 @@ class NodeApi:
             left_s = until_s - self._node.clock.monotonic()
             if left_s <= 0:
                 raise NoLeader("this node has no open session with the cluster")
+            await self.wait_changed(self.state.index, left_s)
+
+    async def _wait_for_founders(self, command: Command, until_s: float) -> None:
+        """Wait while the command would be refused and a founder has not joined, at most until `until_s`.
+
+        A majority of the founders elects a leader, but the feature level rises only when all of them have joined.
+        """
+        while self.state.seats.keys() - self.state.members.keys() and objection(self.state, command):
+            left_s = until_s - self._node.clock.monotonic()
+            if left_s <= 0:
+                return
             await self.wait_changed(self.state.index, left_s)
 
     # Methods that change the members or the leader.

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 import peercron
+from peercron.client import own_cluster
 from peercron.embedded.peers import DEFAULT, HTTP_OFFSET, Peers, read_peers
 from peercron.errors import ConfigError
 from peercron.net.address import beside
@@ -137,3 +140,16 @@ print([name for name in heavy if name in sys.modules])
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False, timeout=60)
     assert done.stdout == "[]\n", done.stderr
+
+
+@pytest.mark.parametrize(("level", "level_of_b", "is_ready"), [(1, None, False), (1, 1, True), (4, None, True)])
+async def test_a_new_cluster_is_ready_only_when_all_founders_have_joined(
+    level: int, level_of_b: int | None, is_ready: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Until then the cluster refuses calls. A member that joins later, or an invited one, delays nothing."""
+    members = [{"name": "a", "level": 4}, {"name": "b", "level": level_of_b}, {"name": "c", "state": "invited"}]
+    answer = SimpleNamespace(json={"leader": "a", "level": level, "members": members})
+    monkeypatch.setattr(own_cluster, "connect", lambda *_: SimpleNamespace(request=lambda *_: answer))
+    node = peercron.Node(beside(REFUSING, -HTTP_OFFSET), enabled=False)
+    with nullcontext() if is_ready else pytest.raises(TimeoutError, match=r"is not ready after 0\.01 s: .* joined: b$"):
+        await node.ready(0.01)
