@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -54,6 +55,22 @@ async def host(tmp_path, monkeypatch, request):
     for writer in host.writers:
         writer.close()
     await until(lambda: not host.connections._processes)
+
+
+@pytest.mark.parametrize("reused_for", [os.devnull, "."])
+async def test_the_descriptor_in_the_name_of_the_socket_may_mean_another_file(tmp_path, reused_for) -> None:
+    listener = node_socket.listen(tmp_path)
+    name = Path(listener.getsockname())
+    descriptor = os.open(tmp_path / reused_for, os.O_RDONLY)
+    try:
+        assert name.parent == Path(f"/proc/self/fd/{descriptor}")
+        connections = Host(tmp_path).connections
+        await connections.start(listener)
+        connections.stop_listening()
+    finally:
+        os.close(descriptor)
+        listener.close()
+    assert (tmp_path / name.name).is_socket(), "only the holder of the start lock may delete it"
 
 
 async def test_the_node_waits_for_the_successor_of_a_servers_worker(host) -> None:

@@ -63,9 +63,9 @@ class Connections:
         self._unsent_log: deque[Message] = deque(maxlen=LOG_LINES_MAX)
 
     async def start(self, listener: socket.socket) -> None:
-        self._server = await asyncio.start_unix_server(
-            self._serve, sock=listener, limit=LINE_BYTES_MAX, backlog=BACKLOG
-        )
+        # Since Python 3.13, `start_unix_server` looks up the socket's name, and later deletes that file. But the name
+        # is a path through a descriptor of the process that started this one, and means another file here.
+        self._server = await asyncio.start_server(self._serve, sock=listener, limit=LINE_BYTES_MAX, backlog=BACKLOG)
         self._end_after(LINGER_S)
 
     def stop_listening(self) -> None:
