@@ -11,6 +11,7 @@ import signal
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
+from peercron.execution import linux
 from peercron.execution.constants import SWEEP_ROUNDS_MAX
 
 _DEAD = (b"Z", b"X", b"x")
@@ -143,14 +144,14 @@ def child_exit_pipe() -> int:
 def send_signal(process: Process, signum: int) -> bool:
     """Send a signal to exactly this process. Returns False if it has exited or may not be signalled."""
     try:
-        descriptor = os.pidfd_open(process.pid)
+        descriptor = linux.pidfd_open(process.pid)
     except ProcessLookupError:
         return False
     except OSError:  # old kernels and sandboxes have no pidfd; a short race between check and signal remains
         return _still_exists(process) and _try_signal(os.kill, process.pid, signum)
     try:
         # Check only after `pidfd_open`. From then on the signal cannot hit another process, even if the pid is reused.
-        return _still_exists(process) and _try_signal(signal.pidfd_send_signal, descriptor, signum)
+        return _still_exists(process) and _try_signal(linux.pidfd_send_signal, descriptor, signum)
     finally:
         os.close(descriptor)
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from peercron.execution import host_processes
+from peercron.execution import host_processes, linux
 from peercron.execution.constants import SWEEP_ROUNDS_MAX
 from peercron.execution.host_processes import (
     Process,
@@ -135,13 +135,28 @@ def test_a_signal_does_not_reach_a_process_that_reuses_the_pid(sleeper: subproce
     assert not send_signal(found, signal.SIGKILL)
 
 
+def test_a_python_without_pidfd_functions_still_signals_through_a_pidfd(
+    sleeper: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    found = find_process(sleeper.pid)
+    assert found is not None
+    with monkeypatch.context() as patch:
+        patch.delattr(os, "pidfd_open", raising=False)
+        patch.delattr(signal, "pidfd_send_signal", raising=False)
+        patch.delattr(os, "kill")
+        assert not send_signal(found._replace(start=found.start - 1), signal.SIGKILL)
+        assert send_signal(found, signal.SIGTERM)
+        assert sleeper.wait() == -signal.SIGTERM
+        assert not send_signal(found, signal.SIGTERM)
+
+
 def test_without_pidfds_a_signal_does_not_reach_a_process_that_reuses_the_pid(
     sleeper: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(_: int) -> int:
         raise OSError(errno.ENOSYS, "Function not implemented")
 
-    monkeypatch.setattr(os, "pidfd_open", refuse)
+    monkeypatch.setattr(linux, "pidfd_open", refuse)
     found = find_process(sleeper.pid)
     assert found is not None
     assert not send_signal(found._replace(start=found.start - 1), signal.SIGKILL)
@@ -157,7 +172,7 @@ def test_a_process_that_may_not_be_signalled_or_has_exited_gets_no_signal(
 
     found, open_files = find_process(sleeper.pid), os.listdir("/proc/self/fd")
     assert found is not None
-    monkeypatch.setattr(signal, "pidfd_send_signal", refuse)
+    monkeypatch.setattr(linux, "pidfd_send_signal", refuse)
     assert not send_signal(found, signal.SIGKILL)
     assert os.listdir("/proc/self/fd") == open_files
     monkeypatch.undo()
