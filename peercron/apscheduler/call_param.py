@@ -13,6 +13,7 @@ from typing import Any
 from peercron.apscheduler.function_call import TYPE, VALUE
 from peercron.apscheduler.successor import ADVICE
 from peercron.embedded.node import module_name
+from peercron.text.type_hints import signature_of
 
 
 def describe_call(function: Callable[..., object] | str, args: Iterable[object], kwargs: Mapping[str, object]) -> str:
@@ -28,7 +29,7 @@ def describe_call(function: Callable[..., object] | str, args: Iterable[object],
     args = list(args)
     if not isinstance(function, str):
         try:
-            inspect.signature(function).bind(*args, **kwargs)
+            signature_of(function).bind(*args, **kwargs)
         except TypeError as error:
             raise ValueError(f"{target}: {error}; check `args` and `kwargs`") from None
     try:

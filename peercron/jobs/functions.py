@@ -16,6 +16,7 @@ from peercron.jobs.interfaces import Options
 from peercron.jobs.job_class import Job, name_of
 from peercron.jobs.keys import JobKeys, OnceKeys
 from peercron.text.json_conversion import from_json
+from peercron.text.type_hints import evaluated, signature_of
 from peercron.units import Duration
 
 P = ParamSpec("P")
@@ -190,7 +191,7 @@ class CallableClass(type):
 
     def _returned_value(cls, value: object) -> object:
         """Convert JSON to the type that the function is annotated to return. JSON that does not fit stays as it is."""
-        hint = inspect.signature(cls._function).return_annotation
+        hint = signature_of(cls._function).return_annotation
         returned = inspect.Parameter("returned", inspect.Parameter.KEYWORD_ONLY, annotation=hint)
         try:
             return from_json(value, _type_of(cls._function, returned), cls.__name__)
@@ -223,7 +224,7 @@ def _with_keywords(
     """Return the caller for options that were given among the arguments. Raises TypeError if one is ambiguous."""
     caller, function = CallerWithOptions(kind, options), kind._function  # noqa: SLF001
     for name, value in (("delay", options.delay), ("key", options.key)):
-        is_parameter = value is not None and name in inspect.signature(function).parameters
+        is_parameter = value is not None and name in signature_of(function).parameters
         if is_parameter and name not in _bind(function, args, named):
             advice = f"pass the parameter {name} of {kind.__name__} by its position, or after `.using()`"
             raise TypeError(f"{name}=… belongs to `enqueue` itself: {advice}")
@@ -334,7 +335,7 @@ def _decorator(**keys: object) -> Decorator:
 
 def _bind(function: Run, args: tuple[object, ...], named: dict[str, object]) -> dict[str, object]:
     """Return the arguments by name, without the context. Raises TypeError if they do not fit the parameters."""
-    signature = inspect.signature(function)
+    signature = signature_of(function)
     alone = len(signature.parameters) == 1
     given = [each for each in signature.parameters.values() if not _wants_context(each, alone=alone)]
     if (args or named) and alone and not given:
@@ -429,7 +430,7 @@ def arguments_of(function: Run, ctx: Any) -> dict[str, Any]:
 
 def _parameters(function: Run) -> list[inspect.Parameter]:
     try:
-        return list(inspect.signature(function).parameters.values())
+        return list(signature_of(function).parameters.values())
     except (TypeError, ValueError):  # a function in C may have no signature: pass it the context
         return [inspect.Parameter("ctx", inspect.Parameter.POSITIONAL_OR_KEYWORD)]
 
@@ -444,7 +445,7 @@ def _is_required(parameter: inspect.Parameter) -> bool:
 def _wants_context(parameter: inspect.Parameter, *, alone: bool) -> bool:
     """Return whether a parameter gets the context. `alone`: True if the function has no other parameter."""
     hint = parameter.annotation
-    if "RunContext" in str(hint):  # the annotation may be text, or a union with None
+    if "RunContext" in str(hint):  # the annotation may be text, a ForwardRef, or a union with None
         return True
     if not _is_required(parameter) or parameter.kind is parameter.KEYWORD_ONLY:
         return False
@@ -453,14 +454,6 @@ def _wants_context(parameter: inspect.Parameter, *, alone: bool) -> bool:
 
 def _type_of(function: Run, parameter: inspect.Parameter) -> Any:
     """Return the type of a parameter: from its annotation, or else from its default. `object` stands for any type."""
-    hint = parameter.annotation
-    if isinstance(hint, str):
-        try:
-            # Evaluate only this annotation. `get_annotations` evaluates all of them, and fails if one names a type that
-            # is imported only for type checkers.
-            return eval(hint, getattr(inspect.unwrap(function), "__globals__", {}))  # noqa: S307 - the job's own code
-        except NameError:  # the type is imported only for type checkers
-            return object
-    if hint is not parameter.empty:
-        return hint
+    if parameter.annotation is not parameter.empty:
+        return evaluated(parameter.annotation, getattr(inspect.unwrap(function), "__globals__", {}))
     return type(parameter.default) if isinstance(parameter.default, VALUES) else object

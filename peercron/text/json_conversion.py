@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 import types
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import fields, is_dataclass
 from datetime import date, datetime, timedelta
 from enum import Enum
-from typing import Any, Final, TypeAlias, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Final, TypeAlias, TypeVar, Union, get_args, get_origin
 
+from peercron.text.type_hints import field_types, underlying
 from peercron.units import format_duration, parse_duration_ms
 
 #: Any value that JSON can represent.
@@ -108,23 +109,83 @@ def from_json(value: object, kind: type[T], name: str) -> T:
     >>> from_json("1h30m", timedelta, "wait"), from_json("[1, 2]", list[int], "pages")
     (datetime.timedelta(seconds=5400), [1, 2])
     """
-    if kind is Any or kind is object or (isinstance(value, str) and (kind is str or str in _members_of_union(kind))):
+    members = _members_of_union(kind)
+    if kind is Any or kind is object or (isinstance(value, str) and (kind is str or str in members)):
         return value  # type: ignore[return-value]
-    if value == "null" and types.NoneType in _members_of_union(kind):
+    if value == "null" and types.NoneType in members:
         return None  # type: ignore[return-value] # `to_param` writes None as null
+    try:
+        is_text = any(underlying(each) in (str, object, Any) for each in members or (kind,))
+        if isinstance(value, str) and value[:1] in ("[", "{") and not is_text:
+            value = json.loads(value)
+        converted: T = _convert(_with_timedeltas(value, kind), kind)
+    except ValueError as error:
+        raise TypeError(f"{name}: {error}") from None
+    return converted
+
+
+def _convert(value: object, kind: Any) -> Any:
+    """Convert a value with msgspec. Raises ValueError if it does not fit the type."""
     import msgspec  # imported here, because attempts start faster without it
 
     try:
-        if isinstance(value, str) and value[:1] in ("[", "{"):
-            value = json.loads(value)
-        return msgspec.convert(_with_timedeltas(value, kind), kind, strict=False)
-    except (msgspec.ValidationError, ValueError) as error:
-        raise TypeError(f"{name}: {error}") from None
+        return msgspec.convert(value, kind, strict=False)
+    except msgspec.ValidationError as error:
+        raise ValueError(str(error)) from None
+    except (NameError, AttributeError) as error:  # a class in `kind` has an annotation only for type checkers
+        return _convert_parts(value, underlying(kind), error)
+
+
+def _convert_parts(value: object, kind: Any, unresolved: Exception) -> Any:
+    """Convert the parts of a value one by one. A field of an unknown type keeps its JSON. Raises ValueError."""
+    origin, inner = get_origin(kind) or kind, get_args(kind)
+    if kind is object:
+        return value
+    if members := _members_of_union(kind):
+        if value is None and types.NoneType in members:
+            return None
+        errors = []
+        for member in (each for each in members if each is not types.NoneType):
+            try:
+                return _convert(value, member)
+            except ValueError as error:
+                errors.append(str(error))
+        raise ValueError("; ".join(errors))
+    if isinstance(origin, type) and is_dataclass(origin):
+        return _dataclass_of(_convert(value, dict), origin)
+    if len(inner) == 2 and isinstance(origin, type) and issubclass(origin, Mapping):
+        return {_convert(key, inner[0]): _convert(each, inner[1]) for key, each in _convert(value, dict).items()}
+    if inner and isinstance(origin, type) and issubclass(origin, Collection):
+        has_own_types = origin is tuple and inner[-1] is not Ellipsis
+        items = _convert(value, types.GenericAlias(tuple, (Any,) * len(inner)) if has_own_types else list)
+        return _convert([_convert(each, of_item) for each, of_item in _with_types(items, kind)], origin)
+    raise ValueError(f"the annotations of {kind!r} cannot be evaluated: {unresolved}; import that name at run time")
+
+
+def _dataclass_of(value: Mapping[str, object], kind: Any) -> object:
+    """Return an instance of a dataclass with these fields. Raises ValueError if one is missing or does not fit."""
+    hints = field_types(kind)
+    arguments: dict[str, object] = {}
+    later: dict[str, object] = {}
+    for field in fields(kind):
+        if field.name in value:
+            try:
+                (arguments if field.init else later)[field.name] = _convert(value[field.name], hints[field.name])
+            except ValueError as error:
+                raise ValueError(f"{field.name}: {error}") from None
+    try:
+        instance = kind(**arguments)
+    except TypeError as error:
+        raise ValueError(str(error)) from None
+    for name, each in later.items():
+        object.__setattr__(instance, name, each)  # the class may be frozen
+    return instance
 
 
 def _with_timedeltas(value: object, kind: object) -> object:
     """Replace durations like 1h30m by timedeltas where the type asks for them. msgspec cannot read such durations."""
-    inner, members = get_args(kind), _members_of_union(kind)
+    kind = underlying(kind)
+    inner, members = get_args(kind), [underlying(each) for each in _members_of_union(kind)]
     if isinstance(value, str):
         is_duration = kind is timedelta or (timedelta in members and str not in members)
         return timedelta(milliseconds=parse_duration_ms(value)) if is_duration else value
@@ -132,17 +193,25 @@ def _with_timedeltas(value: object, kind: object) -> object:
         for each in members:
             value = _with_timedeltas(value, each)
     elif isinstance(value, Mapping) and isinstance(kind, type) and is_dataclass(kind):
-        hints = get_type_hints(kind)
+        hints = field_types(kind)
         return {key: _with_timedeltas(each, hints.get(key)) for key, each in value.items()}
     elif isinstance(value, Mapping) and len(inner) == 2:
         return {key: _with_timedeltas(each, inner[1]) for key, each in value.items()}
     elif isinstance(value, list) and inner:
-        has_own_types = get_origin(kind) is tuple and inner[-1] is not Ellipsis and len(inner) == len(value)
-        kinds = inner if has_own_types else inner[:1] * len(value)
-        return [_with_timedeltas(each, of_item) for each, of_item in zip(value, kinds, strict=True)]
+        return [_with_timedeltas(each, of_item) for each, of_item in _with_types(value, kind)]
     return value
+
+
+def _with_types(items: Sequence[object], kind: object) -> Iterator[tuple[object, object]]:
+    """Yield each item with its type, where `kind` is a type such as `list[int]` or `tuple[int, str]`."""
+    inner = get_args(kind)
+    has_own_types = get_origin(kind) is tuple and inner[-1] is not Ellipsis and len(inner) == len(items)
+    return zip(items, inner if has_own_types else inner[:1] * len(items), strict=True)
 
 
 def _members_of_union(kind: object) -> tuple[Any, ...]:
     """Return the types of a union such as `str | None`, or () if the type is not a union."""
-    return get_args(kind) if get_origin(kind) in (Union, types.UnionType) else ()
+    kind = underlying(kind)
+    if get_origin(kind) not in (Union, types.UnionType):
+        return ()
+    return tuple(member for each in get_args(kind) for member in _members_of_union(each) or (each,))

@@ -10,6 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Literal
 
+from apscheduler import util
 from apscheduler.events import EVENT_SCHEDULER_SHUTDOWN
 from apscheduler.jobstores.memory import MemoryJobStore
 from apscheduler.schedulers import asyncio, background, base, blocking
@@ -30,6 +31,7 @@ from peercron.contrib.apscheduler.job_stores import ClusterJobStore, LocalJobSto
 from peercron.core.names import is_valid_name
 from peercron.embedded import server_processes
 from peercron.embedded.node_for_threads import NodeInThread, call_at_exit, start_in_thread
+from peercron.text.type_hints import signature_of
 
 #: The default of `misfire_grace_time`. With APScheduler's 1 s, an election or a restart would drop runs.
 MISFIRE_GRACE_S: Final = 3_600
@@ -41,6 +43,10 @@ EXIT_S: Final = 25.0
 _LOOPS: Final = ("_eventloop", "_ioloop", "_reactor")
 
 log = logging.getLogger("peercron.apscheduler")
+
+# APScheduler checks the arguments of a job with `inspect.signature`, and has no hook for that. Since Python 3.14, that
+# function raises NameError if an annotation names a class that is not defined. The replacement differs only in this.
+util.signature = signature_of
 
 
 class Clustered(base.BaseScheduler):
