@@ -164,7 +164,7 @@ def test_a_reader_of_changes_ends_with_the_jobs_of_the_cluster(state, monkeypatc
         assert page["more"] or known == {each.definition.name for each in state.jobs.values()}
 
 
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 40))])
+@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(2, 40))])
 def test_random_commands_keep_the_invariants(seed):
     dice, state, history, now_ms = Random(seed), cluster("a", "b"), History(), NOW
     for _ in range(300):

@@ -64,7 +64,6 @@ BROKEN: dict[str, tuple[Any, str, Any]] = {
 
 
 @pytest.mark.parametrize("table", BROKEN)
-@pytest.mark.slow
 def test_a_table_without_a_limit_is_noticed(table: str, monkeypatch: pytest.MonkeyPatch) -> None:
     where, name, instead = BROKEN[table]
     monkeypatch.setattr(where, name, instead)

@@ -31,7 +31,7 @@ from tests.core.worker_builders import by_worker, expiry, hosts, opening, run_on
 
 FEW = 100
 #: The default run compares with a smaller cluster.
-SIZES = [200, pytest.param(WORKERS_MAX, marks=pytest.mark.slow)]
+SIZES = [200, pytest.param(WORKERS_MAX, marks=pytest.mark.exhaustive)]
 
 
 @cache
@@ -171,7 +171,6 @@ def test_the_cost_does_not_grow_with_the_workers(case, many):
     assert 0 < many_lines <= few_lines * 1.05
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("keys", [{}, WINDOW], ids=["all at once", "window"])
 def test_a_run_on_all_workers_costs_in_proportion_to_their_number(keys):
     def lines_with(count):

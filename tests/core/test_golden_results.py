@@ -190,14 +190,11 @@ def test_users_who_reach_the_limits_get_the_same_results_as_before(monkeypatch: 
     assert first_difference(results_of_busy_clusters(), golden(LIMITS)) == ""
 
 
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=[pytest.mark.slow] * (CLUSTERS.get(name, Play) is not Play)) for name in LEVEL_4]
-)
+@pytest.mark.parametrize("name", LEVEL_4)
 def test_level_4_has_the_same_results_as_before(name: str) -> None:
     assert first_difference(iter(results_of_level_4(name)), golden(f"level_4/{name}")) == ""
 
 
-@pytest.mark.slow  # it applies all those commands again
 def test_each_command_that_came_with_level_4_succeeds_in_its_results(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(builders, "LEVEL", 4)
     succeeded = {

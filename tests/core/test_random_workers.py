@@ -97,12 +97,11 @@ def first_problem(seed, steps=150):
     return ""
 
 
-@pytest.mark.parametrize("seed", [0, *[pytest.param(n, marks=pytest.mark.slow) for n in range(1, 30)]])
+@pytest.mark.parametrize("seed", [0, *[pytest.param(n, marks=pytest.mark.exhaustive) for n in range(1, 30)]])
 def test_random_commands_keep_the_invariants_and_all_work_starts(seed):
     assert first_problem(seed) == ""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(30))
 def test_a_snapshot_with_live_work_goes_on_with_other_workers(seed):
     dice, old = Random(seed), with_workers("p", "q", "r", runs_max=1)
@@ -115,7 +114,6 @@ def test_a_snapshot_with_live_work_goes_on_with_other_workers(seed):
     assert [problem for problem in overlooked(state, NOW) if problem.startswith("PlaceRun")] == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("owner", "name"),
     [

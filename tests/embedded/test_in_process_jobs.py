@@ -190,7 +190,6 @@ asyncio.run(main())
 
 
 @pytest.mark.parametrize(("ending", "status"), [("sys.exit(3)", 3), ("return", 0), ("raise ValueError", 1)])
-@pytest.mark.slow
 def test_a_forked_child_of_a_job_ends_with_the_job_and_is_no_copy_of_the_application(ending, status):
     command = [sys.executable, "-c", FORKS.format(ending=ending)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
@@ -384,7 +383,6 @@ async def test_a_failure_in_a_process_of_its_own_is_logged_once_with_its_traceba
     assert record.getMessage().endswith("ValueError: no price")
 
 
-@pytest.mark.slow
 async def test_class_processes_start_on_demand_like_the_newest_process(host, monkeypatch, tmp_path):
     await host.start_guardian()
     monkeypatch.setattr(application, "SPARE_S", 1.5)
@@ -403,7 +401,6 @@ async def test_class_processes_start_on_demand_like_the_newest_process(host, mon
     assert len(host.spares) == 1
 
 
-@pytest.mark.slow
 async def test_without_in_process_only_jobs_that_ask_for_it_run_in_the_application(host, capsys):
     await host.start_guardian()
     process = await host.attach(("tests.execution.test_job_classes", "this"), in_process=False)

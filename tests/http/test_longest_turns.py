@@ -373,7 +373,9 @@ def daemon_gc() -> Iterator[None]:
     "size",
     [
         pytest.param(Size(jobs=2_000, steps=300), id="quick"),
-        pytest.param(Size(jobs=100_000, steps=1_000), id="full", marks=[pytest.mark.slow, pytest.mark.timeout(1_800)]),
+        pytest.param(
+            Size(jobs=100_000, steps=1_000), id="full", marks=[pytest.mark.exhaustive, pytest.mark.timeout(1_800)]
+        ),
     ],
 )
 async def test_no_route_holds_the_event_loop(site: Site, size: Size, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,8 +9,6 @@ import pytest
 
 from tests.portable.programs import WARNING, run, started, write
 
-pytestmark = pytest.mark.slow
-
 JOBS = """
 import asyncio, os
 import peercron

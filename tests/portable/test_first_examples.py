@@ -79,7 +79,7 @@ def check(output):
     assert " failed" not in output
 
 
-@pytest.mark.parametrize("platform", [pytest.param("darwin", marks=pytest.mark.slow), "win32"])
+@pytest.mark.parametrize("platform", ["darwin", "win32"])
 def test_the_example_for_users_of_celery_gets_its_results(platform, tmp_path):
     files = examples("from-celery-beat.md")[:2]
     write(tmp_path, files)
@@ -91,7 +91,6 @@ def test_the_example_for_users_of_celery_gets_its_results(platform, tmp_path):
     check(program.output)
 
 
-@pytest.mark.slow
 @both_systems
 def test_the_failure_of_the_first_python_job_is_logged_with_its_traceback(platform, tmp_path):
     name, code = examples("python.md")[0]
@@ -102,7 +101,6 @@ def test_the_failure_of_the_first_python_job_is_logged_with_its_traceback(platfo
     assert "job check-stock failed" in program.output
 
 
-@pytest.mark.slow
 @both_systems
 def test_a_fastapi_application_runs_a_call_and_logs_a_failure(platform, tmp_path):
     name, code = examples("fastapi.md")[0]
@@ -113,7 +111,6 @@ def test_a_fastapi_application_runs_a_call_and_logs_a_failure(platform, tmp_path
     assert program.output.count(WARNING) == 1
 
 
-@pytest.mark.slow
 @both_systems
 def test_the_job_and_a_task_of_a_django_project_run(platform, tmp_path):
     project = {"mysite/settings.py": SETTINGS, "shop/tasks.py": TASKS, "run_jobs.py": RUN_JOBS, "site_.py": SITE}
@@ -124,7 +121,6 @@ def test_the_job_and_a_task_of_a_django_project_run(platform, tmp_path):
     assert "task returned 5" in output
 
 
-@pytest.mark.slow
 @both_systems
 def test_the_example_for_users_of_apscheduler_ticks(platform, tmp_path):
     name, code = examples("from-apscheduler.md")[0]

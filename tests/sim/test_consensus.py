@@ -28,9 +28,9 @@ RUNS = [
     ("pakdclft", 5),
     (EVERYTHING, 5),
 ]
-#: Number of members -> number of seeds in slow tests.
+#: Number of members -> number of seeds before a release.
 SEEDS = {3: 28, 5: 14}
-#: Number of members -> number of seeds in default tests.
+#: Number of members -> number of seeds in every run of the tests.
 QUICK_SEEDS = {3: 3, 5: 2}
 #: Number of seeds that are tried for each mutant.
 MUTANT_SEEDS = 60
@@ -54,7 +54,7 @@ def runs(faults: str, members: int, seeds: int, first: int = 0, **kinds: Any) ->
         yield run(seed, faults, members, **kinds)
 
 
-@pytest.mark.parametrize("seeds", [QUICK_SEEDS, pytest.param(SEEDS, marks=pytest.mark.slow)], ids=["few", "many"])
+@pytest.mark.parametrize("seeds", [QUICK_SEEDS, pytest.param(SEEDS, marks=pytest.mark.exhaustive)], ids=["few", "many"])
 @pytest.mark.parametrize(("faults", "members"), RUNS)
 def test_no_write_is_lost_and_all_members_agree(faults: str, members: int, seeds: dict[int, int]) -> None:
     results = list(runs(faults, members, seeds[members]))
@@ -70,7 +70,6 @@ def test_clusters_of_one_and_two_lose_no_write(members: int) -> None:
 
 
 @pytest.mark.parametrize(("faults", "members"), [("pakdc", 3), ("pakdcl", 3), ("pakdclft", 5)])
-@pytest.mark.slow
 def test_the_same_runs_fail_without_the_checks_around_pysyncobj(faults: str, members: int) -> None:
     lost = diverged = 0
     for result in runs(faults, members, SEEDS[members], replica_type=Unguarded, journal_type=UnguardedJournal):

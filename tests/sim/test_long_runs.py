@@ -142,7 +142,7 @@ TROUBLES = {
 }
 
 
-@pytest.mark.parametrize("seconds", [45, pytest.param(100, marks=pytest.mark.slow)], ids=["ends meanwhile", "goes on"])
+@pytest.mark.parametrize("seconds", [45, 100], ids=["ends meanwhile", "goes on"])
 @pytest.mark.parametrize("trouble", TROUBLES)
 def test_a_run_of_more_than_30_s_outlives_a_trouble_of_20_s(trouble: str, seconds: int) -> None:
     scene = Scene(seconds)
@@ -343,7 +343,6 @@ def test_no_long_run_is_lost_while_its_lost_after_lasts(seed: int) -> None:
     assert min(result.tally["adoptions"], result.tally["long_runs_kept"]) > 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in MUTANTS if name not in SCENES])
 def test_random_faults_reveal_a_node_that_loses_long_runs(name: str) -> None:
     with MUTANTS[name]():

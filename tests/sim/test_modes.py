@@ -33,11 +33,6 @@ FOUND = {
         100.0,
     ): "one of two clocks was five minutes ahead and set the time of the log: no node started a run for five minutes",
 }
-#: Names of the mutants that a normal test run tries. To try the others, use `pytest -m slow tests/sim/test_modes.py`.
-QUICK = (
-    "a node stays first after its turn",
-    "a lock has one holder too many",
-)
 #: Number of seeds that are tried for each broken rule.
 MUTANT_SEEDS = 2
 
@@ -53,21 +48,17 @@ def test_each_job_mode_keeps_its_promises(family: str) -> None:
 
 
 @pytest.mark.parametrize(("seed", "family", "seconds"), FOUND)
-@pytest.mark.slow
 def test_seeds_that_once_found_a_bug_find_none(seed: int, family: str, seconds: float) -> None:
     assert run(replace(plan_of(seed, seconds=seconds, work="modes"), families=(family,))).findings == []
 
 
-@pytest.mark.slow
 def test_all_job_modes_keep_their_promises_together() -> None:
     result = run(plan_of(0, seconds=SECONDS, work="modes"))
     assert result.findings == []
     assert result.attempts > 100
 
 
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.slow) for name in MUTANTS]
-)
+@pytest.mark.parametrize("name", MUTANTS)
 def test_a_broken_rule_is_noticed(name: str) -> None:
     mutant = MUTANTS[name]
     with mutant.broken():

@@ -19,23 +19,20 @@ pytestmark = pytest.mark.filterwarnings(
     "ignore:coroutine .* was never awaited", "ignore::pytest.PytestUnraisableExceptionWarning"
 )
 #: For longer simulations, use `python -m tests.sim --seeds 1000`.
-SEEDS = (0, pytest.param(1, marks=pytest.mark.slow), pytest.param(2, marks=pytest.mark.slow))
+SEEDS = (0, pytest.param(1, marks=pytest.mark.exhaustive), pytest.param(2, marks=pytest.mark.exhaustive))
 SECONDS = 120.0
 #: Seeds that once found a bug -> the bug.
 FOUND = {
     559: "a member counted its lease from its last session request, but the leader counted it from the first",
 }
-#: Faults that take too long for the default run: bursts of jobs, copied data directories, and clients that stall.
+#: Long faults have a test of their own: bursts of jobs, copied data directories, and clients that stall.
 LONG = "jyv"
 FAULTS = "".join(letter for letter in EVERYTHING if letter not in LONG)
-#: Names of the mutants (nodes with one rule broken on purpose) that the default test run must notice. `pytest -m slow`
-#: also tries those in SLOW. `test_copied_data.py` tries those for copied data directories. The other mutants need too
-#: many seeds for a test.
-QUICK = (
+#: Names of the mutants (nodes with one rule broken on purpose) that a test must notice. `test_copied_data.py` tries
+#: those for copied data directories. The other mutants need too many seeds for a test.
+TRIED = (
     "commits alone",
     "grants an old token",
-)
-SLOW = (
     "applies in another order",
     "checks the overlap when it plans",
     "uses a lock whose grant came late",
@@ -55,7 +52,6 @@ def test_promises_to_clients_and_jobs_hold_under_faults(seed: int) -> None:
     assert result.faults > 5
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_all_flows_of_backfills_run_once_the_faults_have_ended(seed: int) -> None:
     result = run(plan_of(seed, FAULTS, SECONDS, work="flows"))
@@ -63,7 +59,6 @@ def test_all_flows_of_backfills_run_once_the_faults_have_ended(seed: int) -> Non
     assert result.tally["backfills"] > 2
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("letter", LONG)
 def test_promises_hold_with_faults_that_take_long(letter: str) -> None:
     for seed in range(3):
@@ -72,7 +67,6 @@ def test_promises_hold_with_faults_that_take_long(letter: str) -> None:
         assert result.faults > 0
 
 
-@pytest.mark.slow
 def test_a_seed_gives_the_same_history_in_every_process() -> None:
     seconds = SECONDS / 3
     program = f"from tests.sim.nodes.run import plan_of, run; print(run(plan_of(5, {FAULTS!r}, {seconds})).trace)"
@@ -93,8 +87,7 @@ def test_a_letter_that_stands_for_no_fault_is_an_error() -> None:
         consensus_run.run(0, "Zpy")
 
 
-@pytest.mark.parametrize("name", [*QUICK, *(pytest.param(name, marks=pytest.mark.slow) for name in SLOW)])
-@pytest.mark.slow
+@pytest.mark.parametrize("name", TRIED)
 def test_a_broken_rule_is_noticed(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(raft, "ANNOUNCE_AFTER_S", 0.0)  # the seeds of the mutants were found with this value
     mutant = MUTANTS[name]

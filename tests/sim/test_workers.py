@@ -23,7 +23,6 @@ from tests.sim.nodes.workers.workload import WorkersWork
 pytestmark = pytest.mark.filterwarnings(
     "ignore:coroutine .* was never awaited", "ignore::pytest.PytestUnraisableExceptionWarning"
 )
-slow = pytest.mark.slow
 #: The lease of a worker in the profile wan, which the scenes have.
 LEASE_S = 30
 
@@ -32,7 +31,7 @@ def simulate(seed):
     return run(plan_of(seed, seconds=WorkersWork.seconds, work="workers"))
 
 
-@pytest.mark.parametrize("seed", [2, *(pytest.param(seed, marks=slow) for seed in (0, 1, 3, 4))])
+@pytest.mark.parametrize("seed", [2, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in (0, 1, 3, 4))])
 def test_workers_keep_their_rules_under_random_faults(seed) -> None:
     result = simulate(seed)
     assert result.findings == []
@@ -40,7 +39,6 @@ def test_workers_keep_their_rules_under_random_faults(seed) -> None:
     assert min(result.faults, result.tally["faults_of_workers"]) > 0
 
 
-@slow
 def test_the_same_seed_gives_the_same_history() -> None:
     assert simulate(2).trace == simulate(2).trace
 
@@ -156,7 +154,6 @@ SCENES = {
 }
 
 
-@slow
 @pytest.mark.parametrize("name", MUTANTS)
 def test_a_scene_ends_well_unless_its_rule_is_broken(name) -> None:
     play, violation = SCENES[name]
@@ -165,7 +162,6 @@ def test_a_scene_ends_well_unless_its_rule_is_broken(name) -> None:
         assert violation in play().findings
 
 
-@slow
 def test_idle_workers_cause_no_log_entry() -> None:
     scene = WorkerScene()
     before = scene.state.index
@@ -173,7 +169,6 @@ def test_idle_workers_cause_no_log_entry() -> None:
     assert (scene.state.index, scene.host.process.serves) == (before, True)
 
 
-@slow
 @pytest.mark.parametrize("at_leader", [False, True], ids=["follower", "leader"])
 def test_the_loss_of_a_voter_with_many_workers_ends_no_run_and_causes_no_further_election(at_leader) -> None:
     """The simulator has neither TLS nor the cost of work, so this tests only the protocol."""
@@ -207,7 +202,6 @@ async def save(node) -> SnapshotUpload:
     return await receive_snapshot(pieces())
 
 
-@slow
 def test_a_restore_ends_the_runs_of_a_worker_first_and_gives_it_those_of_the_snapshot() -> None:
     scene = WorkerScene()
     saved = scene.begin_run(25, "saved")
@@ -229,7 +223,6 @@ def recover(host) -> None:
     survivor.force_new_cluster()
 
 
-@slow
 @pytest.mark.parametrize("down_s", [1, 2 * LEASE_S])
 def test_after_a_forced_recovery_a_worker_keeps_the_known_run_and_ends_the_unknown_one(down_s) -> None:
     scene = WorkerScene(at_leader=True)

@@ -88,7 +88,6 @@ def test_a_clock_set_to_a_wrong_time_moves_no_slot(step_ms: int, whose: str) -> 
 
 @pytest.mark.parametrize("step_ms", [STEP_MS, -STEP_MS])
 @pytest.mark.parametrize("name", ["n1", "n2"])
-@pytest.mark.slow
 def test_a_node_that_starts_with_a_wrong_clock_does_not_set_the_time_of_the_log(step_ms: int, name: str) -> None:
     """Only the node that was not restarted knows which of the two clocks is wrong, so this node must lead."""
     pair = Pair()

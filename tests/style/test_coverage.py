@@ -20,7 +20,6 @@ LEFT_OUT = ("tests/core/test_simulated_cluster.py", "tests/core/schedule/test_sl
 
 
 # Measuring coverage makes the tests several times slower, so they take minutes.
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_every_file_of_the_pure_packages_is_covered(tmp_path: Path) -> None:
     environment = {**os.environ, "COVERAGE_FILE": str(tmp_path / "data")}

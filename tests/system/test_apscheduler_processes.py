@@ -12,8 +12,6 @@ import pytest
 
 from tests.system.applications import ROOT, App, until
 
-pytestmark = pytest.mark.slow
-
 HEAD = """
 import asyncio, os, time
 from apscheduler.events import EVENT_JOB_EXECUTED

@@ -181,7 +181,6 @@ def index_of(node: Node) -> int:
         return int(answer.headers["Peercron-Index"])
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("recipient", ["the leader", "a follower"])
 def test_a_restore_continues_when_the_leader_dies(tmp_path: Path, recipient: str) -> None:
@@ -213,7 +212,6 @@ def test_a_restore_continues_when_the_leader_dies(tmp_path: Path, recipient: str
                 assert node.request("GET", f"/v1/state/load/k{n}") == (200, old.keys["load"][f"k{n}"].value)
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_a_forced_restore_replaces_a_running_cluster(tmp_path: Path) -> None:
     """The cluster restores its own snapshot. A run that has not ended gets a new attempt, which overlaps no other."""

@@ -54,7 +54,6 @@ def test_killing_the_leader_under_load_loses_no_acknowledged_write(tmp_path: Pat
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.slow  # test_chaos is a faster test that kills nodes
 def test_random_kills_neither_lose_nor_repeat_runs(tmp_path: Path) -> None:
     result, kills = soak(tmp_path, jobs=9, seconds=26, kill_every=6, seed=20261123)
     assert kills >= 2

@@ -19,7 +19,6 @@ def test_the_values_cross_the_threshold_the_requested_number_of_times() -> None:
         assert (len(values), count_crossings(values)) == (1_000, 37)
 
 
-@pytest.mark.slow
 async def test_each_crossing_triggers_one_run_while_leaders_change(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         report = await run(cluster, writes=160, crossings=15, changes=2, seed=4)

@@ -47,7 +47,6 @@ def test_killing_all_nodes_at_once_loses_no_acknowledged_write(tmp_path: Path) -
         assert len(set(cluster.digests().values())) == 1
 
 
-@pytest.mark.slow  # faster tests with the simulator truncate journals, too
 @pytest.mark.parametrize("count", [1, 37])
 def test_a_truncated_journal_loses_no_acknowledged_write(tmp_path: Path, count: int) -> None:
     """A power failure can truncate the journal of one node. The others have every acknowledged entry."""

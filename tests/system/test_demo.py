@@ -61,7 +61,6 @@ def test_the_demo_misses_and_repeats_no_slot_when_its_leader_is_killed(tmp_path:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-@pytest.mark.slow
 def test_an_interrupted_demo_ends_its_nodes(number: signal.Signals, tmp_path: Path) -> None:
     demo = start_demo("--nodes", "1", folder=tmp_path)
     assert demo.stdout is not None
@@ -90,7 +89,6 @@ def test_a_killed_demo_leaves_no_nodes_behind(tmp_path: Path) -> None:
     wait_for(lambda: all(has_ended(pid) for pid in nodes), "the nodes to end")
 
 
-@pytest.mark.slow  # it waits until the demo restarts a node
 def test_the_demo_restarts_a_node_that_the_user_has_killed(tmp_path: Path) -> None:
     demo = start_demo("--for", "6s", folder=tmp_path)
     assert demo.stdout is not None
@@ -117,7 +115,6 @@ def test_the_demo_ends_with_a_message_when_its_node_has_ended(tmp_path: Path) ->
     assert (demo.returncode, "n1 ended" in out) == (1, True), out
 
 
-@pytest.mark.slow  # it waits for the flow that fails
 def test_the_shop_fails_in_its_first_minute_and_can_be_repaired(tmp_path: Path) -> None:
     demo = start_demo("--nodes", "1", folder=tmp_path)
     assert demo.stdout is not None

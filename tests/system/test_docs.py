@@ -21,7 +21,7 @@ DEMO_PAGES.sort(key=lambda page: PAGES["README.md"].rfind(f"({page})"))
 START_S = 60
 PAGE_S = 120
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(len(DEMO_PAGES) * PAGE_S)]
+pytestmark = pytest.mark.timeout(len(DEMO_PAGES) * PAGE_S)
 
 
 @pytest.fixture

@@ -43,7 +43,6 @@ def stop(*processes) -> None:
     assert [process.wait(STOP_S) for process in processes] == [0] * len(processes)
 
 
-@pytest.mark.slow
 def test_32_processes_share_one_node_which_ends_with_the_last(app) -> None:
     processes = [app.start() for _ in range(32)]
     until(lambda: len(app.reports) == 32, "all processes to attach")
@@ -60,7 +59,6 @@ def test_32_processes_share_one_node_which_ends_with_the_last(app) -> None:
     assert "ERROR" not in app.log
 
 
-@pytest.mark.slow
 def test_a_killed_node_starts_again_and_no_slot_is_missing(app) -> None:
     processes = [app.attached(), app.attached()]
     app.wait_for_slots()
@@ -80,7 +78,6 @@ def is_complete(found: list[int]) -> bool:
     return found != [] and sorted(found) == list(range(min(found), max(found) + 1, 1_000))
 
 
-@pytest.mark.slow
 def test_two_applications_never_run_each_others_calls_whichever_ports_they_get(tmp_path) -> None:
     ports = ",".join(free_addresses())
     with App(tmp_path / "staging", APP_PORTS=ports) as staging, App(tmp_path / "live", APP_PORTS=ports) as live:
@@ -106,7 +103,6 @@ def test_two_applications_never_run_each_others_calls_whichever_ports_they_get(t
         assert (staging.calls, live.calls) == (["test in staging", "moved in staging"], ["order in live"])
 
 
-@pytest.mark.slow
 def test_new_options_replace_the_node_once_and_wrong_ones_are_logged(app) -> None:
     app.attached()
     app.wait_for_slots(0)
@@ -122,7 +118,6 @@ def test_new_options_replace_the_node_once_and_wrong_ones_are_logged(app) -> Non
     assert app.log.count("node_replaced") == 2
 
 
-@pytest.mark.slow
 def test_the_application_goes_on_when_its_cluster_gets_tokens(app) -> None:
     app.attached()
     app.wait_for_slots(0)
@@ -134,7 +129,6 @@ def test_the_application_goes_on_when_its_cluster_gets_tokens(app) -> None:
     assert app.call("with tokens") == 0
 
 
-@pytest.mark.slow
 def test_the_children_of_multiprocessing_do_not_attach(app, tmp_path) -> None:
     (tmp_path / "pool.py").write_text(f"""
 import multiprocessing, peercron
@@ -156,7 +150,6 @@ def get(address: str) -> bytes:
     return b""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("server", SERVERS)
 def test_the_node_survives_a_reload_of_its_server_and_no_server_hangs(server, app) -> None:
     (address,) = free_addresses(1)
@@ -211,7 +204,6 @@ def test_a_program_of_apscheduler_runs_on_the_cluster_until_ctrl_c(tmp_path: Pat
         program.communicate()
 
 
-@pytest.mark.slow
 def test_a_probe_gets_the_environment_of_the_newest_process(app) -> None:
     old = app.attached(GONE="old")
     seen = app.folder / "seen"
@@ -243,7 +235,6 @@ note.enqueue_sync("beside a scheduler").result_sync(timeout="20s")
 """
 
 
-@pytest.mark.slow
 def test_a_scheduler_shares_the_node_that_its_program_has(app, tmp_path) -> None:
     environ = {"PYTHONPATH": str(ROOT), "APP_OPTIONS": "--log-level warning"}
     assert app.start(sys.executable, "-c", WITH_SCHEDULER, cwd=tmp_path, **environ).wait(PATIENCE_S) == 0
@@ -253,7 +244,6 @@ def test_a_scheduler_shares_the_node_that_its_program_has(app, tmp_path) -> None
     assert "another Node" not in app.log
 
 
-@pytest.mark.slow
 def test_a_second_node_with_other_arguments_is_a_warning(app) -> None:
     program = "import peercron; from tests.system.embedded_app import arguments as a; peercron.start_in_thread(**a())"
     program += "; peercron.start_in_thread(**a() | {'options': ['--log-level', 'error']}).ready(60)"

@@ -101,7 +101,6 @@ def app(tmp_path):
             app.kill_all()
 
 
-@pytest.mark.slow
 def test_a_write_that_the_kept_voter_has_missed_survives_a_kill_at_each_step(app) -> None:
     first, *_ = app.start_old(3)
     until(lambda: put(app.cluster, "before"), "a write")
@@ -136,7 +135,6 @@ def put(cluster: Connection, key: str) -> bool:
     return False
 
 
-@pytest.mark.slow
 def test_a_rolling_upgrade_beside_processes_of_the_old_release_loses_no_write(app) -> None:
     old = app.start_old(4)
     with app.writes() as acknowledged:

@@ -5,8 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from tests.system.processes import Cluster, cluster_in, wait_for
 
 #: Each case has its own jobs: extract → clean_a, clean_b → load. All cases run at the same time.
@@ -91,7 +89,6 @@ class Night:
         ]
 
 
-@pytest.mark.slow  # test_random_flows.py has faster tests of overlapping flows
 def test_overlapping_flows_keep_their_own_params_when_leaders_die(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         mix, late, pause, edit, fill = nights = [Night(cluster, tmp_path, case) for case in CASES]

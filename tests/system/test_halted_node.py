@@ -32,7 +32,6 @@ main()
     ],
     ids=["disk", "internal"],
 )
-@pytest.mark.slow
 def test_a_node_that_halts_after_an_error_exits_with_1(tmp_path: Path, error: str, reason: str) -> None:
     broken, pid_file = tmp_path / "broken", tmp_path / "pid"
     cluster = Cluster(tmp_path, size=1)

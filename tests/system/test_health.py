@@ -12,8 +12,6 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from tests.reserved_ports import free_ports
 from tests.style.project_tools import ROOT
 from tests.system.processes import Cluster, Endpoint, running, wait_for
@@ -124,7 +122,6 @@ def nodes_of(cluster: Cluster, name: str) -> list[str]:
     return [node for node, _ in groupby(where)]
 
 
-@pytest.mark.slow  # faster tests of mode standby are in tests/core/placement
 def test_a_standby_job_moves_once_when_a_check_fails_and_moves_back_once(tmp_path: Path) -> None:
     cluster = IsolatedCluster(tmp_path)
     cluster.create_working_directories()

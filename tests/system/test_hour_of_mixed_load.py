@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.system.hour_of_mixed_load import Usage, mixed_hour
 
 
-@pytest.mark.slow
 def test_nothing_is_lost_and_nothing_runs_twice_under_mixed_load(tmp_path: Path) -> None:
     violations, kills = mixed_hour(tmp_path, jobs=100, seconds=65, kill_every_s=40, seed=1)
     assert (violations, kills) == ([], 2)

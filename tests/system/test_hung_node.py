@@ -73,7 +73,6 @@ def test_a_late_result_of_a_hung_node_is_ignored(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
-@pytest.mark.slow
 def test_a_run_on_the_leader_moves_when_the_leader_is_killed_or_hangs(tmp_path: Path, number: signal.Signals) -> None:
     """Another node becomes the leader. The run gets a new attempt on one of the nodes that still work."""
     with cluster_in(tmp_path) as cluster:

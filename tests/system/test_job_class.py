@@ -57,7 +57,6 @@ def terms(cluster: Cluster) -> set[int]:
     return {node.status()["term"] for node in cluster.alive_nodes}
 
 
-@pytest.mark.slow
 def test_a_class_becomes_one_job_and_a_killed_run_continues_from_its_checkpoint(tmp_path: Path) -> None:
     with cluster_in(tmp_path, flags=IMPORT) as cluster:
         wait_for_import(cluster)
@@ -87,7 +86,6 @@ def test_a_class_becomes_one_job_and_a_killed_run_continues_from_its_checkpoint(
         assert {job["name"]: (job["revision"], job["owner"]) for job in jobs(cluster)} == revisions
 
 
-@pytest.mark.slow
 def test_misbehaving_classes_harm_only_themselves(tmp_path: Path) -> None:
     with cluster_in(tmp_path, flags=IMPORT) as cluster:
         wait_for_import(cluster)
@@ -144,7 +142,6 @@ def alive(process: Process) -> bool:
     return now is not None and now.start == process.start and now.alive
 
 
-@pytest.mark.slow
 def test_nodes_import_new_code_without_a_restart_and_keep_the_jobs_of_a_broken_module(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

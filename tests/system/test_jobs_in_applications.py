@@ -14,8 +14,6 @@ from peercron.client import Connection
 from peercron.client.node_directory import read_record
 from tests.system.applications import PATIENCE_S, ROOT, App, until
 
-pytestmark = pytest.mark.slow
-
 #: The end of each program: it attaches, says so, and runs until SIGTERM.
 MAIN = """
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 
-import pytest
-
 from peercron.config.worker_settings import WorkerSettings
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.worker.injected_dependencies import WorkerDependencies
@@ -16,7 +14,6 @@ from tests.polling import until
 from tests.system.worker_processes import fleet_in
 
 
-@pytest.mark.slow
 def test_each_process_of_a_worker_runs_a_call_and_a_shard(tmp_path, monkeypatch):
     monkeypatch.setattr(jobs, "SEEN", [])
 

@@ -5,15 +5,12 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.system.lock_deadlock_jobs import ACQUIRED, CYCLE, ROOT, shell
 from tests.system.processes import Cluster, cluster_in, wait_for
 
 AT_ONCE_MS = 1_000
 
 
-@pytest.mark.slow
 def test_the_newest_lock_request_of_a_deadlock_is_refused_at_once(tmp_path: Path) -> None:
     """Three jobs wait for each other's locks. One uses the shell, one a script, and one a job class.
 

@@ -101,7 +101,6 @@ def test_a_run_that_ends_while_its_node_is_dead_keeps_its_result(tmp_path: Path)
         run.check_result()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("end", [Node.kill, stop_for_restart], ids=["kill", "restart"])
 def test_an_embedded_node_or_one_of_the_demo_leaves_no_process(tmp_path: Path, monkeypatch, end) -> None:
     monkeypatch.setenv(parent_process.VARIABLE, str(os.getpid()))
@@ -111,7 +110,6 @@ def test_an_embedded_node_or_one_of_the_demo_leaves_no_process(tmp_path: Path, m
         wait_for(lambda: is_dead(run.process) and not run.node.guardians(), "the command and the guardian to end")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("end", [None, Node.kill, stop_for_restart], ids=["stall", "kill", "restart"])
 @pytest.mark.parametrize("whom", ["own node", "other nodes"])
 def test_a_long_run_outlives_an_outage(tmp_path: Path, whom: str, end) -> None:
@@ -122,7 +120,6 @@ def test_a_long_run_outlives_an_outage(tmp_path: Path, whom: str, end) -> None:
         run.finish()
 
 
-@pytest.mark.slow
 def test_a_long_run_outlives_a_partition(tmp_path: Path) -> None:
     if reason := unavailable_reason():
         pytest.skip(reason)
@@ -134,7 +131,6 @@ def test_a_long_run_outlives_a_partition(tmp_path: Path) -> None:
         run.finish()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("lost_after", "end"), [("0s", stop_for_restart), ("0s", Node.kill), ("3s", Node.kill), ("2m", Node.stop)]
 )
@@ -149,7 +145,6 @@ def test_a_run_moves_only_after_its_attempt_is_dead(tmp_path: Path, lost_after: 
         wait_for(lambda: not run.node.guardians(), "the guardian to exit")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("outcome", ["cancelled", "timed_out"])
 def test_a_cancel_and_a_timeout_end_an_adopted_attempt(tmp_path: Path, outcome: str) -> None:
     with cluster_in(tmp_path, size=1) as cluster:
@@ -162,7 +157,6 @@ def test_a_cancel_and_a_timeout_end_an_adopted_attempt(tmp_path: Path, outcome: 
         assert is_dead(run.process)
 
 
-@pytest.mark.slow
 def test_a_job_class_goes_on_calling_its_node_over_a_restart(tmp_path: Path) -> None:
     with cluster_in(tmp_path, flags=IMPORT) as cluster:
         wait_for_import(cluster)

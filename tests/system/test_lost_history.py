@@ -8,12 +8,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import pytest
-
 from tests.node.test_lost_history import HARMS, flush
 from tests.system.processes import PEERCRON, Cluster, Node, cluster_in, wait_for
-
-pytestmark = pytest.mark.slow
 
 RUNS = 30
 REPAIR_S = 60

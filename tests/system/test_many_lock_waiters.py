@@ -12,7 +12,6 @@ from tests.system.processes import cluster_in
 pytestmark = pytest.mark.timeout(120)
 
 
-@pytest.mark.slow
 async def test_waiters_at_three_nodes_get_the_lock_in_the_order_of_the_queue(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         report = await run(cluster, waiters=120, leaving=12, seconds=1.0)

@@ -8,7 +8,7 @@ import pytest
 
 from tests.system.member_changes_under_load import REQUEST_TIMEOUT_S, grow_and_shrink
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = pytest.mark.timeout(240)
 
 
 def test_no_write_is_lost_while_a_cluster_grows_to_six_members_and_shrinks_to_three(tmp_path: Path) -> None:

@@ -86,7 +86,6 @@ def test_a_node_joins_in_the_role_of_its_invitation(tmp_path: Path) -> None:
         assert "invited" not in cli(cluster, "member", "list").stdout
 
 
-@pytest.mark.slow
 def test_a_node_that_is_killed_while_it_joins_becomes_one_member(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         new_node = cluster.add_node()
@@ -98,7 +97,6 @@ def test_a_node_that_is_killed_while_it_joins_becomes_one_member(tmp_path: Path)
         wait_for_members(cluster, **V3, n4="voter")
 
 
-@pytest.mark.slow
 def test_a_node_joins_through_another_member_when_the_first_one_dies(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         leader = cluster.leader()
@@ -117,16 +115,8 @@ def test_a_node_joins_through_another_member_when_the_first_one_dies(tmp_path: P
         wait_for_members(cluster, **V3, n4="voter")
 
 
-@pytest.mark.parametrize(
-    ("by", "role"),
-    [
-        ("itself", "leader"),
-        ("another", "follower"),
-        pytest.param("itself", "follower", marks=pytest.mark.slow),
-        pytest.param("another", "leader", marks=pytest.mark.slow),
-    ],
-)
-@pytest.mark.slow
+@pytest.mark.parametrize("role", ["leader", "follower"])
+@pytest.mark.parametrize("by", ["itself", "another"])
 def test_a_removed_member_stops(tmp_path: Path, role: str, by: str) -> None:
     with cluster_in(tmp_path) as cluster:
         leader = cluster.leader()
@@ -149,7 +139,6 @@ def test_a_removed_member_stops(tmp_path: Path, role: str, by: str) -> None:
         assert wait_until_ended(removed)[0] == 2
 
 
-@pytest.mark.slow
 def test_a_member_that_was_removed_while_it_was_down_ends_when_it_is_started(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         removed = cluster.others(cluster.leader())[0]
@@ -161,7 +150,6 @@ def test_a_member_that_was_removed_while_it_was_down_ends_when_it_is_started(tmp
         assert (code, f"node {removed.name}: removed from this cluster" in last) == (2, True)
 
 
-@pytest.mark.slow
 def test_with_rejoin_a_removed_member_comes_back_as_a_new_one(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         removed = cluster.others(cluster.leader())[0]
@@ -176,7 +164,6 @@ def test_with_rejoin_a_removed_member_comes_back_as_a_new_one(tmp_path: Path) ->
         wait_for_members(cluster, **{node.name: "voter" for node in cluster.nodes})
 
 
-@pytest.mark.slow
 def test_a_member_that_is_needed_for_the_quorum_cannot_be_removed(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         leader = cluster.leader()
@@ -240,7 +227,6 @@ def test_of_two_nodes_with_copies_of_one_data_directory_one_stops(tmp_path: Path
         assert wait_until_ended(stopped) == (2, f"peercron: {stopped.data_dir} cannot be used any more: {last[10:]}")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("trial", range(4))
 def test_a_copy_of_the_running_leader_loses_no_acknowledged_write(tmp_path: Path, trial: int) -> None:
     with cluster_in(tmp_path) as cluster:
@@ -258,7 +244,6 @@ def test_a_copy_of_the_running_leader_loses_no_acknowledged_write(tmp_path: Path
         assert writers.missing(cluster) == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("position", ["smallest", "largest"])
 def test_a_member_moves_to_another_address(tmp_path: Path, position: str) -> None:
     with cluster_in(tmp_path) as cluster:
@@ -279,7 +264,6 @@ def test_a_member_moves_to_another_address(tmp_path: Path, position: str) -> Non
         wait_for_members(cluster, **V3)
 
 
-@pytest.mark.slow
 def test_all_members_can_move_at_the_same_time(tmp_path: Path) -> None:
     """The nodes find each other through --peers. Their logs contain only the old addresses."""
     with cluster_in(tmp_path) as cluster:
@@ -300,7 +284,6 @@ def test_all_members_can_move_at_the_same_time(tmp_path: Path) -> None:
         assert cluster.request("GET", "/v1/state/default/before") == 1
 
 
-@pytest.mark.slow
 def test_a_member_cannot_take_the_address_of_another(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         one, other = cluster.nodes[0], cluster.nodes[1]
@@ -315,7 +298,6 @@ def test_a_member_cannot_take_the_address_of_another(tmp_path: Path) -> None:
         cluster.start()
 
 
-@pytest.mark.slow
 def test_the_members_are_the_same_after_all_nodes_restart(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         cluster.add_node().spawn()
@@ -334,7 +316,6 @@ def test_the_members_are_the_same_after_all_nodes_restart(tmp_path: Path) -> Non
         assert rows(cluster["n2"])["n4"]["drained"] is True
 
 
-@pytest.mark.slow
 def test_a_founder_can_be_a_witness(tmp_path: Path) -> None:
     with cluster_in(tmp_path, own_flags={2: ("--role", "witness")}) as cluster:
         wait_for_members(cluster, n1="voter", n2="voter", n3="witness")
@@ -352,7 +333,6 @@ def test_a_founder_can_be_a_witness(tmp_path: Path) -> None:
         cluster.request("PUT", "/v1/state/default/after", b"1")
 
 
-@pytest.mark.slow
 def test_dead_members_are_removed_after_the_configured_time(tmp_path: Path) -> None:
     with cluster_in(tmp_path, size=4, flags=("--remove-dead-after", "10s")) as cluster:
         dead = cluster.others(cluster.leader())[0]

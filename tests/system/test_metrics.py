@@ -5,7 +5,6 @@ from __future__ import annotations
 import urllib.request
 from pathlib import Path
 
-import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.system.processes import Node, cluster_in, wait_for
@@ -24,7 +23,6 @@ def scraped(node: Node) -> dict[str, float]:
     return found
 
 
-@pytest.mark.slow
 def test_all_nodes_count_the_same_and_a_restart_counts_nothing_twice(tmp_path: Path) -> None:
     with cluster_in(tmp_path, own_flags={1: ("--runs-max", "40")}) as cluster:
         cluster.add_job({"name": "hello", "at": "2030-01-01T00:00:00Z", "command": ["true"]})

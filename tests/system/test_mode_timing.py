@@ -6,8 +6,6 @@ import math
 import statistics
 from pathlib import Path
 
-import pytest
-
 from tests.system.mode_timing import (
     QUORUMS,
     TOGETHER_LOADED_MS,
@@ -21,7 +19,6 @@ from tests.system.mode_timing import (
 from tests.system.processes import cluster_in
 
 
-@pytest.mark.slow
 def test_the_next_contender_starts_within_the_lease_and_a_second_after_the_holder_dies(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         add_contend_job(cluster)
@@ -30,7 +27,6 @@ def test_the_next_contender_starts_within_the_lease_and_a_second_after_the_holde
         assert not any(trial.wrong for trial in trials), trials
 
 
-@pytest.mark.slow
 def test_synchronized_shards_start_together_and_the_quorum_decides_the_outcome(tmp_path: Path) -> None:
     with cluster_in(tmp_path, size=5) as cluster:
         add_sync_job(cluster)
@@ -42,7 +38,6 @@ def test_synchronized_shards_start_together_and_the_quorum_decides_the_outcome(t
         assert not trial.wrong, trial
 
 
-@pytest.mark.slow
 def test_the_quorum_decides_the_outcome_when_a_node_dies_around_the_barrier(tmp_path: Path) -> None:
     with cluster_in(tmp_path, size=5) as cluster:
         trials = [kill_at_barrier(cluster, when, quorum) for when in WHEN for quorum in QUORUMS]

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-import pytest
-
 from tests.system.modes_under_faults import FAULTS, cluster_with_modes, report
 
 
@@ -22,21 +20,17 @@ def check(folder: Path, nodes: int, faults: Sequence[str] = FAULTS) -> None:
     assert record.stalls or not unchecked, f"nothing was checked in {unchecked}:\n{text}"
 
 
-@pytest.mark.slow  # faster tests with nodes that hang are in tests/sim/test_modes.py
 def test_all_modes_keep_their_promises_when_a_node_hangs(tmp_path: Path) -> None:
     check(tmp_path, 3, ["hung"])
 
 
-@pytest.mark.slow
 def test_all_modes_keep_their_promises_on_three_nodes(tmp_path: Path) -> None:
     check(tmp_path, 3)
 
 
-@pytest.mark.slow
 def test_all_modes_keep_their_promises_on_two_nodes(tmp_path: Path) -> None:
     check(tmp_path, 2)
 
 
-@pytest.mark.slow
 def test_all_modes_keep_their_promises_on_five_nodes(tmp_path: Path) -> None:
     check(tmp_path, 5)

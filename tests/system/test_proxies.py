@@ -75,7 +75,6 @@ def test_the_command_line_and_the_client_work_behind_nginx(tmp_path: Path) -> No
 
 @needs_nginx
 @pytest.mark.skipif(CHROMIUM is None, reason="no chromium (apt install chromium)")
-@pytest.mark.slow
 async def test_the_dashboard_reads_and_writes_behind_nginx(tmp_path: Path) -> None:
     with cluster_in(tmp_path, size=1) as cluster:
         servers, urls = set_ups(cluster.nodes[0].http_port)

@@ -39,7 +39,7 @@ def mail_job(log: Path) -> dict[str, Any]:
     return job | {"shell": COMMAND.format(log), "misfire": {"policy": "all"}}
 
 
-@pytest.mark.parametrize("size", [3, pytest.param(5, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("size", [3, pytest.param(5, marks=pytest.mark.exhaustive)])
 def test_another_node_processes_an_item_when_its_node_dies(tmp_path: Path, size: int) -> None:
     log = tmp_path / "log"
     with cluster_in(tmp_path, size=size) as cluster:
@@ -74,7 +74,6 @@ def check_ledger(cluster: Cluster, log: Path) -> None:
     assert cluster.request("GET", "/v1/queues/default/mail")["items"] == 0
 
 
-@pytest.mark.slow
 def test_no_item_is_lost_when_one_of_two_nodes_hangs_while_it_works_on_one(tmp_path: Path) -> None:
     """While one of two nodes hangs, there is no quorum. When the node continues, every missed slot is run once."""
     log = tmp_path / "log"

@@ -85,7 +85,6 @@ def test_a_queue_stays_complete_and_in_order_when_the_leader_dies(tmp_path: Path
         assert len(set(cluster.digests().values())) == 1
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_ten_thousand_items_stay_complete_and_in_order_when_two_leaders_die(tmp_path: Path) -> None:
     groups = [f"g{n}" for n in range(100)]

@@ -7,8 +7,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.system.processes import Cluster, Node, running, wait_for
 
 BEAT = {"name": "beat", "every": "500ms", "shell": "echo $PEERCRON_FENCING_TOKEN"}
@@ -24,7 +22,6 @@ def tokens(cluster: Cluster) -> list[int]:
     return [attempt["token"] for run in cluster.runs("beat") for attempt in run["attempts"]]
 
 
-@pytest.mark.slow
 def test_a_survivor_becomes_a_new_cluster_with_all_data(tmp_path: Path) -> None:
     with running(Cluster(tmp_path)) as cluster:
         cluster.add_job(BEAT)

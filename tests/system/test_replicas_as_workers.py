@@ -13,7 +13,6 @@ from tests.system.worker_processes import fleet_in
 APP = Path(__file__).with_name("worker_replica_app.py")
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_replacing_all_replicas_at_once_loses_no_call_and_no_slot(tmp_path):
     record, running = tmp_path / "record", []

@@ -14,7 +14,7 @@ import pytest
 from tests.system.netns import Network, namespace_command, unavailable_reason
 from tests.system.processes import wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.timeout(400)
 APP = Path(__file__).with_name("replica_app.py")
 
 

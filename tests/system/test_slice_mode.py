@@ -82,7 +82,6 @@ def check_all(cluster: Cluster, first_ms: int, slots: list[int], *, down: set[in
         assert (recorded[slot]["outcome"], recorded[slot]["node"]) == expected, recorded[slot]
 
 
-@pytest.mark.slow
 def test_a_node_keeps_its_own_slices_when_the_other_of_two_is_killed(tmp_path: Path) -> None:
     with cluster_in(tmp_path, size=2) as cluster:
         one, two = cluster.nodes
@@ -113,7 +112,6 @@ def test_a_node_keeps_its_own_slices_when_the_other_of_two_is_killed(tmp_path: P
         assert reasons <= {f"node {two.name} was down"}
 
 
-@pytest.mark.slow
 def test_a_node_that_restarts_without_a_quorum_continues_with_its_slices(tmp_path: Path) -> None:
     with cluster_in(tmp_path, size=2) as cluster:
         one, two = cluster.nodes
@@ -133,7 +131,6 @@ def test_a_node_that_restarts_without_a_quorum_continues_with_its_slices(tmp_pat
         assert own <= recorded.keys()
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(bool(unavailable_reason()), reason=unavailable_reason())
 def test_no_slice_is_missed_or_run_twice_while_two_nodes_are_disconnected(tmp_path: Path) -> None:
     with Network(2) as network, cluster_in(tmp_path, size=2, network=network) as cluster:
@@ -187,7 +184,6 @@ def check_wrong_clock(cluster: Cluster, victim: Node, first_ms: int) -> None:
     check_all(cluster, first_ms, slots_since(first_ms), down=own)
 
 
-@pytest.mark.slow  # faster tests with wrong clocks are in tests/sim and tests/node/slice_mode
 @pytest.mark.parametrize("size", [2, 3])
 def test_a_node_with_a_wrong_clock_runs_no_slice_until_the_clock_is_right(tmp_path: Path, size: int) -> None:
     cluster = Cluster(tmp_path, size)

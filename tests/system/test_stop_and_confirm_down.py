@@ -8,8 +8,6 @@ import shutil
 import signal
 from pathlib import Path
 
-import pytest
-
 from tests.system.processes import Cluster, Node, cluster_in, wait_for
 from tests.system.test_tokens import peercron
 
@@ -55,7 +53,6 @@ def test_a_second_signal_ends_the_wait(tmp_path: Path) -> None:
         wait_for(lambda: [each["state"] for each in attempts(cluster)] == ["lost", "started"], "the second attempt")
 
 
-@pytest.mark.slow
 def test_confirm_down_moves_a_disconnected_attempt_and_is_audited(tmp_path: Path) -> None:
     (tmp_path / "secret").write_text(secrets.token_hex(32))
     root = "--secret-file", str(tmp_path / "secret")
@@ -77,7 +74,6 @@ def test_confirm_down_moves_a_disconnected_attempt_and_is_audited(tmp_path: Path
         assert "confirm_down" in peercron(cluster, "events", "--kind", "audit", *ops)
 
 
-@pytest.mark.slow
 def test_the_successor_of_a_node_with_a_disconnected_attempt_can_lead(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         node = start_run(cluster, lost_after="1h")

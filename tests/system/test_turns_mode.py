@@ -42,7 +42,6 @@ def test_a_node_that_comes_back_must_join_at_the_end_of_the_queue() -> None:
         assert report.good is good, str(report)
 
 
-@pytest.mark.slow  # test_modes_under_faults has a faster test of turns, on three nodes
 def test_five_nodes_get_equal_turns_and_a_killed_one_joins_at_the_end(tmp_path: Path) -> None:
     with cluster_in(tmp_path, size=NODES) as cluster:
         report = TurnsMode(cluster, random.Random(4)).run(slots=33, losses=1)

@@ -62,7 +62,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> object:
 
 
 @pytest.mark.parametrize("payload", PAYLOADS)
-@pytest.mark.slow
 def test_a_node_survives_invalid_data_on_its_peer_port(cluster: Cluster, payload: str) -> None:
     node = cluster.leader()
     content = PAYLOADS[payload]()
@@ -77,7 +76,6 @@ def test_a_node_survives_invalid_data_on_its_peer_port(cluster: Cluster, payload
     cluster.request("PUT", "/v1/state/strangers/k", b"v")
 
 
-@pytest.mark.slow
 def test_silent_connections_are_closed(cluster: Cluster) -> None:
     """Connections that never identify themselves do not accumulate."""
     node = cluster.leader()
@@ -107,7 +105,6 @@ def open_sockets(node: Node) -> int:
     return sum(link.startswith("socket:") for link in links)
 
 
-@pytest.mark.slow
 def test_a_node_with_a_wrong_secret_cannot_join(tmp_path: Path) -> None:
     (tmp_path / "right").write_text("a secret that three hosts share")
     (tmp_path / "wrong").write_text("another secret that only one host has")

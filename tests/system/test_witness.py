@@ -17,18 +17,16 @@ NEEDS_NAMESPACES = pytest.mark.skipif(bool(unavailable_reason()), reason=unavail
 TAKEOVER_MAX_S = 5.0
 
 
-MARKS = {"cut off": [NEEDS_NAMESPACES], "stopped": [pytest.mark.slow]}
+MARKS = {"cut off": [NEEDS_NAMESPACES]}
 
 
 @pytest.mark.parametrize("fault", [pytest.param(fault, marks=MARKS.get(fault, [])) for fault in FAULTS])
-@pytest.mark.slow
 def test_two_nodes_and_a_witness_survive_the_loss_of_any_member(tmp_path: Path, fault: str) -> None:
     outages = list(lose_each_member(tmp_path, fault))
     assert len(outages) == 3
     assert [str(outage) for outage in outages if outage.longest_s > TAKEOVER_MAX_S] == []
 
 
-@pytest.mark.slow
 @NEEDS_NAMESPACES
 def test_two_sites_and_a_witness_survive_the_loss_of_either_site(tmp_path: Path) -> None:
     outages = list(lose_each_site(tmp_path))

@@ -11,7 +11,6 @@ from tests.reserved_ports import free_port
 from tests.system.processes import wait_for
 from tests.system.worker_processes import fleet_in, wait_connected
 
-pytestmark = pytest.mark.slow
 NUMBERS = "".join(f"{n}\n" for n in range(1, 100_001)).encode()
 
 

@@ -57,7 +57,6 @@ def test_a_job_runs_on_a_worker_and_outlives_its_restart(tmp_path):
         wait_for(lambda: not worker.guardians(), "the guardians to exit")
 
 
-@pytest.mark.slow
 def test_each_kind_of_task_runs_and_no_job_gets_the_token_or_the_key(tmp_path, monkeypatch):
     with fleet_in(tmp_path) as fleet:
         voter = fleet.cluster.nodes[0]
@@ -76,7 +75,6 @@ def test_each_kind_of_task_runs_and_no_job_gets_the_token_or_the_key(tmp_path, m
         assert "hunter2" not in json.dumps(runs["shell"])
 
 
-@pytest.mark.slow
 def test_a_payload_and_a_result_reach_their_runs(tmp_path):
     with fleet_in(tmp_path) as fleet:
         fleet.spawn("web-1")
@@ -86,7 +84,6 @@ def test_a_payload_and_a_result_reach_their_runs(tmp_path):
         wait_for(lambda: (path := tmp_path / "results").exists() and "5000" in path.read_text(), "the result")
 
 
-@pytest.mark.slow
 def test_a_class_continues_from_its_checkpoint_on_another_worker(tmp_path):
     with fleet_in(tmp_path, 1, *DEMO) as fleet:
         workers = {name: fleet.spawn(name, *IMPORT) for name in ("a", "b")}
@@ -98,7 +95,6 @@ def test_a_class_continues_from_its_checkpoint_on_another_worker(tmp_path):
         assert next(step for attempt, _, step in steps(tmp_path) if attempt == 2) >= 4
 
 
-@pytest.mark.slow
 def test_a_long_run_outlives_a_killed_voter_a_killed_worker_and_an_expired_session(tmp_path):
     with fleet_in(tmp_path, 3, *DEMO) as fleet:
         voter = fleet.cluster.nodes[0]
@@ -116,7 +112,6 @@ def test_a_long_run_outlives_a_killed_voter_a_killed_worker_and_an_expired_sessi
         assert "session_lost" in worker.log_text()
 
 
-@pytest.mark.slow
 def test_a_run_without_lost_after_is_dead_before_it_moves(tmp_path):
     with fleet_in(tmp_path, 1, *DEMO) as fleet:
         first = fleet.spawn("a")
@@ -128,7 +123,6 @@ def test_a_run_without_lost_after_is_dead_before_it_moves(tmp_path):
         run.finish(attempts=2)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("first", ["original", "copy"])
 def test_of_two_workers_with_copies_of_one_directory_only_the_first_runs(tmp_path, first):
     with fleet_in(tmp_path, 1, *DEMO) as fleet:
@@ -144,7 +138,6 @@ def test_of_two_workers_with_copies_of_one_directory_only_the_first_runs(tmp_pat
         run.finish()
 
 
-@pytest.mark.slow
 def test_replacing_all_ephemeral_workers_loses_no_slot_and_leaves_no_row(tmp_path):
     with fleet_in(tmp_path) as fleet:
         old = [fleet.spawn(name, "--ephemeral") for name in ("a", "b")]
@@ -169,7 +162,6 @@ def test_replacing_all_ephemeral_workers_loses_no_slot_and_leaves_no_row(tmp_pat
         assert ({row["outcome"] for row in rows}, slots) == ({"succeeded"}, [slots[0] + n for n in range(len(rows))])
 
 
-@pytest.mark.slow
 def test_a_wrong_token_ends_the_worker_with_advice(tmp_path):
     with fleet_in(tmp_path) as fleet:
         fleet.token_file.write_text("pcr_wrong")

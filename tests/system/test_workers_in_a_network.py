@@ -16,7 +16,7 @@ from tests.net.tls.certificate_authority import Authority
 from tests.system.netns import Network, namespace_command, unavailable_reason
 from tests.system.processes import wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "workers.md"
 #: The kernel is the judge: a second live process of a run does not get the lock of its slot.

@@ -13,7 +13,6 @@ from tests.ui.scene_past import TOKENS
 from tests.ui.scene_workers import NEWER_VERSION
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("nodes"),
     pytest.mark.skipif(CHROMIUM is None, reason="no chromium (apt install chromium)"),
 ]

@@ -59,7 +59,6 @@ async def test_every_view_opens_and_shows_hostile_text_as_it_is(cluster, page):
     assert await page.look("document.querySelector('img, #view script')") is None
 
 
-@pytest.mark.slow
 async def test_the_page_says_what_fails_and_then_switches_changes_off(tmp_path, page):
     with cluster_in(tmp_path) as cluster:
         cluster.add_job(GREET)
@@ -84,7 +83,6 @@ async def test_the_page_says_what_fails_and_then_switches_changes_off(tmp_path, 
         await page.wait("document.querySelector('#alarms').innerText === ''", 20)
 
 
-@pytest.mark.slow
 async def test_a_token_is_asked_for_and_decides_which_buttons_there_are(cluster, page):
     node, boss = cluster.nodes[0], fresh_token()
     await open_on(page, node, JOB)
@@ -115,7 +113,6 @@ async def test_a_token_is_asked_for_and_decides_which_buttons_there_are(cluster,
     assert await page.look("[document.cookie, localStorage.length]") == ["", 0]
 
 
-@pytest.mark.slow
 async def test_nothing_runs_or_is_deleted_by_a_stray_key(cluster, page):
     await open_on(page, cluster.nodes[0], JOB)
     await page.click(".head button", "Run now")
@@ -132,7 +129,6 @@ async def test_nothing_runs_or_is_deleted_by_a_stray_key(cluster, page):
     assert cluster.request("GET", "/v1/jobs")["jobs"] == []
 
 
-@pytest.mark.slow
 async def test_a_write_whose_response_is_lost_is_done_once(cluster, page):
     await open_on(page, cluster.nodes[0], JOB)
     await page.look(
@@ -151,7 +147,6 @@ async def test_a_write_whose_response_is_lost_is_done_once(cluster, page):
     assert (sum(url.endswith(":run") for url in page.asked), len(cluster.ledger("greet"))) == (3, 1)
 
 
-@pytest.mark.slow
 async def test_the_keys_reach_places_rows_and_the_palette(cluster, page):
     await open_on(page, cluster.nodes[0])
     for key, title in {"c": "Cluster", "r": "Runs", "f": "Flows", "j": "Jobs"}.items():
@@ -169,7 +164,6 @@ async def test_the_keys_reach_places_rows_and_the_palette(cluster, page):
     await page.says(".page", "There are no queues")
 
 
-@pytest.mark.slow
 async def test_a_hidden_page_sends_no_requests(cluster, page):
     await open_on(page, cluster.nodes[0], JOB)
     hide = "Object.defineProperty(document, 'hidden', {value: %s, configurable: true})"

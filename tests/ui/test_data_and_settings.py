@@ -6,7 +6,7 @@ from tests.system.processes import cluster_in
 from tests.ui.browser import browser
 from tests.ui.steps import BY_MOUSE_AND_KEYBOARD, DIALOG, IN_A_BROWSER, confirm, go, open_on, starts_on_cancel
 
-pytestmark = [*IN_A_BROWSER, pytest.mark.slow]
+pytestmark = IN_A_BROWSER
 
 MAIL = "/v1/queues/default/mail"
 

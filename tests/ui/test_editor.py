@@ -6,7 +6,7 @@ from tests.system.processes import cluster_in, wait_for
 from tests.ui.browser import browser
 from tests.ui.steps import BY_MOUSE_AND_KEYBOARD, DIALOG, IN_A_BROWSER, confirm, go, open_on, starts_on_cancel, value_of
 
-pytestmark = [*IN_A_BROWSER, pytest.mark.slow]
+pytestmark = IN_A_BROWSER
 
 REPORT = {"name": "report", "schedule": "0 3 * * *", "shell": "true", "timeout": "10m"}
 EDIT = "#/edit/default%2Freport"

@@ -7,7 +7,7 @@ from tests.ui.inspection import barriers, layout_faults
 from tests.ui.scene import scene_in
 from tests.ui.scene_jobs import BILLING, DISK_FULL, PSQL, REFUSED
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(CHROMIUM is None, reason="needs Chromium")]
+pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="needs Chromium")
 
 ERROR_LINES = "[...document.querySelectorAll('.error-line')].map((line) => line.textContent)"
 #: The error lines that can be read without scrolling.

@@ -27,7 +27,6 @@ def test_each_script_is_sent_as_the_same_program():
     assert javascript.tokens_differ(pairs) == ["changed"]
 
 
-@pytest.mark.slow
 def test_the_type_checker_knows_the_fields_of_the_api(tmp_path):
     (tmp_path / "wrong.js").write_text("/** @param {Api.Status} status */\nconst leader = (status) => status.chief;\n")
     assert "Property 'chief' does not exist" in javascript.check_types(tmp_path)

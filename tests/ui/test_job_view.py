@@ -11,8 +11,6 @@ from tests.ui.inspection import barriers, layout_faults
 from tests.ui.scene import scene_in, sign_in
 from tests.ui.scene_past import TOKENS
 
-pytestmark = pytest.mark.slow
-
 KEY = "billing/charge-cards"
 PATH = f"/v1/jobs/{quote(KEY, safe='')}"
 ADDRESS = f"#/job/{quote(KEY, safe='')}"

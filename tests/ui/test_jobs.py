@@ -10,7 +10,7 @@ from tests.ui.inspection import barriers, layout_faults
 from tests.ui.scene import scene_in
 from tests.ui.scene_jobs import PSQL
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(CHROMIUM is None, reason="needs Chromium")]
+pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="needs Chromium")
 
 NAMES = "[...document.querySelectorAll('tbody a.name')].map((link) => link.textContent)"
 OF_CRM = "document.querySelectorAll('tbody a.name[href*=\"/crm%2F\"]').length"

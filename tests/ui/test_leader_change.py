@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.system.processes import Cluster, Node, cluster_in, wait_for
 from tests.ui.browser import Page, browser
 from tests.ui.steps import DIALOG, IN_A_BROWSER, go, open_on
@@ -16,7 +14,6 @@ JOBS = 50
 LINES = 60
 
 
-@pytest.mark.slow
 async def test_work_in_the_dashboard_survives_a_new_leader(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         for n in range(JOBS):

@@ -24,7 +24,7 @@ console.log(JSON.stringify(JSON.parse(readFileSync(0, "utf8")).map((chunks) => {
   return [...chunks.flatMap((chunk) => parser.write(Buffer.from(chunk, "hex"))), parser.end()].map(textOf);
 }})));
 """
-COUNTS = [100, pytest.param(3_000, marks=pytest.mark.slow)]
+COUNTS = [100, pytest.param(3_000, marks=pytest.mark.exhaustive)]
 
 
 def parsed(outputs):

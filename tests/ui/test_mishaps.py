@@ -8,7 +8,7 @@ from tests.system.processes import cluster_in, wait_for
 from tests.ui.browser import browser
 from tests.ui.steps import DIALOG, IN_A_BROWSER, confirm, go, open_on, value_of
 
-pytestmark = [*IN_A_BROWSER, pytest.mark.slow]
+pytestmark = IN_A_BROWSER
 
 #: `window.meddle` gets each request of the page, and a function that sends it.
 MEDDLING = """{

@@ -12,7 +12,6 @@ from tests.ui.inspection import FRAMES, barriers, layout_faults
 from tests.ui.random_output import printable_characters, random_chunks, random_output
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("nodes"),
     pytest.mark.skipif(CHROMIUM is None, reason="no chromium: the dashboard is not tested in a browser"),
 ]

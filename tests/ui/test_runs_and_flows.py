@@ -10,7 +10,7 @@ from tests.ui.browser import browser
 from tests.ui.scene import scene_in
 from tests.ui.steps import IN_A_BROWSER, go, open_on
 
-pytestmark = [*IN_A_BROWSER, pytest.mark.slow]
+pytestmark = IN_A_BROWSER
 
 #: For each bar of the timeline: its top, its left and its right edge.
 BARS = """[...document.querySelectorAll('[aria-label="Runs by node"] a')].map((bar) => bar.getBBox())

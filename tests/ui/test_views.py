@@ -16,7 +16,7 @@ from tests.ui.inspection import barriers, layout_faults
 from tests.ui.scene import scene_in
 from tests.ui.steps import BY_MOUSE_AND_KEYBOARD, DIALOG, IN_A_BROWSER, confirm, starts_on_cancel
 
-pytestmark = [*IN_A_BROWSER, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [*IN_A_BROWSER, pytest.mark.timeout(900)]
 
 SIZES = ((360, 740), (1280, 800), (1920, 1080))
 #: The folder for pictures of the views, from the environment variable PICTURES. Empty: the tests save no pictures.

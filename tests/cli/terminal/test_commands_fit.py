@@ -140,7 +140,6 @@ def test_every_command_fits_80_columns(shell: Shell, run_id):
     assert {command: each for command, each in found.items() if each} == {}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("width", [60, 80, 120])
 @pytest.mark.parametrize("no_color", ["", "1"])
 def test_every_command_fits_other_terminals(shell: Shell, run_id, width, no_color):
@@ -186,7 +185,6 @@ def test_a_later_page_with_longer_names_repeats_the_titles(shell: Shell, monkeyp
     assert [line.split()[0] for line in lines] == ["NAME", "a", "b", "NAME", JOB, "-o"]
 
 
-@pytest.mark.slow
 def test_every_command_fits_with_150_jobs_and_workers(tmp_path):
     from tests.ui.scene import scene_in
 

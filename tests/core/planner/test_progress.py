@@ -116,7 +116,7 @@ def first_overlooked(seed: int, some: Some = some_waiting_command, steps: int = 
     return ""
 
 
-SEEDS = [*range(2), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 60))]
+SEEDS = [*range(2), *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(2, 60))]
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -381,7 +381,6 @@ def misspelt(random: Random, expression: str) -> str:
     return "".join(letters)
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(3_600)
 def test_a_hundred_thousand_slots_match_cronsim(capsys: pytest.CaptureFixture[str]) -> None:
     zones = sorted(name for name in zoneinfo.available_timezones() if name not in {"localtime", "Factory"})

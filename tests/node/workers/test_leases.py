@@ -137,7 +137,7 @@ def test_a_heartbeat_that_the_old_leader_took_with_it_is_confirmed_by_the_next(v
     assert not line.is_closed
 
 
-@pytest.mark.parametrize("fault", ["cut off", *(pytest.param(f, marks=pytest.mark.slow) for f in ("killed", "paused"))])
+@pytest.mark.parametrize("fault", ["cut off", "killed", "paused"])
 def test_the_next_leader_waits_for_a_whole_lease(voters, fault) -> None:
     voters.join("w")
     voters.run(LEASE_S - 5)

@@ -172,7 +172,6 @@ def test_no_message_calls_a_job_well_that_has_a_problem_and_each_incident_is_ope
     assert seen["well"] > 10
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12, 200))
 def test_the_same_holds_for_more_histories(seed: int) -> None:
     play(seed)

@@ -320,7 +320,9 @@ def run_week(seed, folder):
         week.run()
 
 
-@pytest.mark.parametrize("seed", [*range(4), *[pytest.param(seed, marks=pytest.mark.slow) for seed in range(4, 400)]])
+@pytest.mark.parametrize(
+    "seed", [*range(4), *[pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(4, 400)]]
+)
 def test_nights_do_not_mix_all_that_can_run_does_and_the_report_is_honest(seed, tmp_path):
     run_week(seed, tmp_path)
 
@@ -357,7 +359,6 @@ BROKEN = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("rule", BROKEN)
 def test_the_model_notices_a_broken_rule(rule, tmp_path, monkeypatch):
     where, name, broken, complaint = BROKEN[rule]

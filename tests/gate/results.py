@@ -1,0 +1,69 @@
+"""A plugin of pytest that appends the outcome of each test to a file, and a reader of such files."""
+
+from __future__ import annotations
+
+import json
+import os
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+import pytest
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    #: The id of a test, or the path of a module that was skipped or could not be imported.
+    test: str
+    #: "passed", "failed" or "skipped".
+    outcome: str
+    #: Why the test was skipped.
+    reason: str = ""
+    seconds: float = 0.0
+
+
+def read_results(path: Path) -> list[Result]:
+    """Return the results in a file, oldest first. A test that was repeated has two."""
+    return [Result(**json.loads(line)) for line in path.read_text(encoding="utf-8").splitlines()]
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.getgroup("peercron").addoption("--results", type=Path, help="append the outcome of each test to this file")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    # Some tests run pytest themselves. That run must not get the options of this one.
+    os.environ.pop("PYTEST_ADDOPTS", None)
+    path = config.getoption("results")
+    if path and not hasattr(config, "workerinput"):
+        config.pluginmanager.register(Recorder(path))
+
+
+class Recorder:
+    """Writes one result for each test, from the reports of its set-up, call and tear-down."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._reports: dict[str, list[pytest.TestReport]] = {}
+        path.touch()
+
+    def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        if not report.passed:
+            self._write(Result(report.nodeid, report.outcome, _reason(report)))
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        self._reports.setdefault(report.nodeid, []).append(report)
+        if report.when in ("setup", "call"):
+            return
+        # This is the tear-down, or the process of the test has crashed.
+        reports = self._reports.pop(report.nodeid)
+        worst = max(reports, key=lambda each: (each.failed, each.skipped))
+        seconds = round(sum(each.duration for each in reports), 2)
+        self._write(Result(report.nodeid, worst.outcome, _reason(worst), seconds))
+
+    def _write(self, result: Result) -> None:
+        with self._path.open("a", encoding="utf-8") as file:
+            file.write(json.dumps(asdict(result)) + "\n")
+
+
+def _reason(report: pytest.TestReport | pytest.CollectReport) -> str:
+    return report.longrepr[2].removeprefix("Skipped: ") if isinstance(report.longrepr, tuple) else ""

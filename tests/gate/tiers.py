@@ -1,0 +1,96 @@
+"""A plugin of pytest that selects tests by what they need. docs/testing.md describes the tiers."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Generator
+
+import pytest
+
+DEFAULT = "default"
+#: Tier -> what its tests need. Each tier is a marker too. A test with several is in the first of them.
+TIERS = {
+    "root": "needs root, and programs such as systemd, podman or PostgreSQL",
+    "browser": "needs Chromium",
+    "lint": "runs a linter, a type checker or another tool on the project's files",
+    DEFAULT: "needs Python alone; a test has this marker only if it starts processes all the same",
+    "processes": "starts nodes or other processes",
+}
+#: The tests of these folders need no marker.
+FOLDERS = {"tests/system/": "processes"}
+GUARD = False
+EXHAUSTIVE = "exhaustive"
+#: The audit events with which Python starts a process.
+STARTS = frozenset({"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system"})
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    group = parser.getgroup("peercron")
+    group.addoption(
+        "--tier",
+        action="append",
+        choices=[*TIERS, "all"],
+        help="run the tests of this tier; may be repeated (default: all tiers of the paths given, else only `default`)",
+    )
+    group.addoption(
+        "--exhaustive",
+        nargs="?",
+        const="too",
+        choices=["too", "only"],
+        help="also run the further seeds and the full sizes; with --exhaustive=only, nothing else",
+    )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    for tier, need in TIERS.items():
+        config.addinivalue_line("markers", f"{tier}: {need}")
+    config.addinivalue_line("markers", f"{EXHAUSTIVE}: a further seed or a full size, which runs before a release")
+    config.pluginmanager.register(ProcessGuard())
+
+
+def marked_tier(item: pytest.Item) -> str:
+    """Return the tier that the markers or the folder of a test give it, or "" if they give none."""
+    marked = {marker.name for marker in item.iter_markers()}
+    marked |= {tier for folder, tier in FOLDERS.items() if item.nodeid.startswith(folder)}
+    return next((tier for tier in TIERS if tier in marked), "")
+
+
+def tier_of(item: pytest.Item) -> str:
+    return marked_tier(item) or DEFAULT
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    has_paths = config.args_source is pytest.Config.ArgsSource.ARGS
+    tiers = config.getoption("tier") or ["all" if has_paths else DEFAULT]
+    exhaustive = {None: {False}, "too": {False, True}, "only": {True}}[config.getoption("exhaustive")]
+    named = tuple(argument for argument in config.args if argument.endswith("]"))
+
+    def is_selected(item: pytest.Item) -> bool:
+        fits = bool(item.get_closest_marker(EXHAUSTIVE)) in exhaustive or item.nodeid in named
+        return fits and ("all" in tiers or tier_of(item) in tiers)
+
+    config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
+    items[:] = filter(is_selected, items)
+
+
+class ProcessGuard:
+    """Fails a test that starts a process and has no tier, so that the default tier stays quick and steady."""
+
+    def __init__(self) -> None:
+        self._started: list[str] = []
+        sys.addaudithook(self._audit)
+
+    def _audit(self, event: str, arguments: tuple[object, ...]) -> None:
+        if event in STARTS and not self._started:
+            self._started.append(f"{event} {arguments[0]}" if arguments else event)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_setup(self) -> Generator[None, None, None]:
+        self._started.clear()
+        return (yield)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, None, None]:
+        yield
+        if self._started and not marked_tier(item) and GUARD:
+            pytest.fail(f"the test starts a process ({self._started[0]}): mark it with `processes`", pytrace=False)
