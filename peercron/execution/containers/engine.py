@@ -43,13 +43,15 @@ class Engine(NamedTuple):
     def name(self) -> str:
         return os.path.basename(self.program)
 
-    def start(self, arguments: Sequence[str], *, stdin: int, stdout: int, stderr: int) -> subprocess.Popen[bytes]:
+    def start(
+        self, arguments: Sequence[str], *, stdin: int, stdout: int, stderr: int, cwd: str = "/"
+    ) -> subprocess.Popen[bytes]:
         """Start the client. Raises EngineError."""
         import subprocess  # the guardian imports this module, and must stay light
 
         argv = [self.program, "--log-level=error", *arguments]
         try:
-            return subprocess.Popen(argv, stdin=stdin, stdout=stdout, stderr=stderr, env=self.environment, cwd="/")
+            return subprocess.Popen(argv, stdin=stdin, stdout=stdout, stderr=stderr, env=self.environment, cwd=cwd)
         except (OSError, ValueError) as error:
             raise EngineError(f"{self.program}: {getattr(error, 'strerror', None) or error}") from None
 

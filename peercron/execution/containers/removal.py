@@ -9,6 +9,7 @@ import contextlib
 import json
 import os
 import select
+import shutil
 import signal
 from collections.abc import Callable
 from pathlib import Path
@@ -39,6 +40,11 @@ def record_path(records: str, key: str) -> str:
     return f"{records}/{key}{SUFFIX}"
 
 
+def client_folder(path: str) -> str:
+    """Return the working directory of the client that starts the container of a record. It ends with the record."""
+    return f"{path}.cwd"
+
+
 def write_record(path: str, record: ContainerRecord) -> None:
     """Replace the record in one step. Raises OSError."""
     with open(os.open(f"{path}.new", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
@@ -62,6 +68,7 @@ def remove_recorded(path: str, within_s: float = REMOVAL_S_MAX) -> str:
 
 
 def forget_record(path: str) -> None:
+    shutil.rmtree(client_folder(path), ignore_errors=True)
     with contextlib.suppress(OSError):
         os.unlink(path)
 

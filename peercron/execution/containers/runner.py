@@ -163,10 +163,11 @@ class Runner:
 
     def _attach(self) -> int:
         """Start the container and pass on its streams. Returns the exit code of the client."""
+        os.makedirs(folder := removal.client_folder(self._record), mode=0o700, exist_ok=True)
         self._enter(removal.STARTED)
         arguments = ["start", "--attach", *["--interactive"] * ("input" in self._launch), self._name]
         try:
-            client = self._engine.start(arguments, stdin=0, stdout=1, stderr=2)
+            client = self._engine.start(arguments, stdin=0, stdout=1, stderr=2, cwd=folder)
         except EngineError as error:
             raise self._cannot("start the container", error) from None
         self._client = client
@@ -198,7 +199,9 @@ class Runner:
         if state.get("Status") not in ("exited", "stopped"):
             raise self._cannot("start the container", state.get("Error") or "see the output")
         self._stage, code = removal.EXITED, state.get("ExitCode")
-        if code and state.get("OOMKilled") and self._launch["container"]["memory"]:
+        # Before version 5, podman never sets OOMKilled. Its monitor leaves a file in the client's working directory.
+        lacked_memory = state.get("OOMKilled") or os.path.exists(f"{removal.client_folder(self._record)}/oom")
+        if code and lacked_memory and self._launch["container"]["memory"]:
             raise _Failed(reasons.too_much_memory(self._launch["container"]["memory"]))
         if not isinstance(code, int) or not 0 <= code <= 255:
             raise self._cannot("tell how the container ended", state.get("Error") or f"exit code {code}")

@@ -65,6 +65,8 @@ class Podman:
             f'[engine]\nruntime = "{runtime}"\ntmp_dir = "{folder}/tmp"\nlock_type = "file"\nevents_logger = "file"\n'
             f'[network]\nnetwork_config_dir = "{folder}/networks"\n'
         )
+        (folder / ".docker").mkdir()
+        (folder / ".docker/config.json").write_text("{}")  # podman 4.3 pulls nothing if DOCKER_CONFIG lacks this file
         self.variables = {
             "HOME": str(folder),
             "CONTAINERS_STORAGE_CONF": str(config / "storage.conf"),
@@ -100,7 +102,7 @@ def podman():
         engine = Podman(Path(folder), program)
         engine.import_image(busybox)
         argv = [program, "--log-level=error", "system", "service", "--time=0", engine.variables["DOCKER_HOST"]]
-        with subprocess.Popen(argv, env=engine.variables, stderr=subprocess.DEVNULL) as engine.service:
+        with subprocess.Popen(argv, env=engine.variables, cwd=folder, stderr=subprocess.DEVNULL) as engine.service:
             try:
                 yield engine
             finally:

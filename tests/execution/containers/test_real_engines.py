@@ -125,7 +125,9 @@ async def test_only_an_exit_code_of_the_container_can_count_as_success(node):
     assert (await node.run(node.task("", command=("nothing",)), success_codes=codes)).outcome is AttemptState.FAILED
 
 
-async def test_memory_max_ends_the_container(node):
+async def test_memory_max_ends_the_container(node, podman, engine):
+    if engine is Engine.DOCKER and int(podman.call("version", "--format={{.Version}}").partition(".")[0]) < 5:
+        pytest.skip("before version 5, podman's API does not report a lack of memory as the daemon of docker does")
     result = await node.run(node.task("a=x; while [ ${#a} -lt 200000000 ]; do a=$a$a; done", memory=32 << 20))
     assert (result.outcome, outcome_code("failed", result.reason)) == (AttemptState.FAILED, "memory_max")
 

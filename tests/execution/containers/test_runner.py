@@ -27,8 +27,10 @@ while [ -e "hold-$1" ]; do sleep 0.01; done
 if [ -e "fail-$1" ]; then echo "Error: $1 went wrong$KEY" >&2; exit 125; fi
 case $1 in
   create) cat > env-file; printf %s "$KEY" > key; : > container;;
-  start) echo hello;;
-  container) echo '{"Status": "exited", "Running": false, "ExitCode": 24}';;
+  start) echo hello
+         if [ -e oom-by-file ] && [ "$OLDPWD" != / ]; then : > "$OLDPWD/oom"; fi;;
+  container) if [ -e oom-by-state ]; then killed=true; else killed=false; fi
+             echo '{"Status": "exited", "Running": false, "ExitCode": 24, "OOMKilled": '$killed'}';;
   rm) rm -f container;;
   ps) if [ -e container ]; then echo 0123abcd; fi
       if [ -e late ] && [ "$(grep -c ^ps calls)" = 2 ]; then mv late container; fi;;
@@ -83,6 +85,17 @@ async def test_a_container_is_removed_before_its_result_and_no_value_is_an_argum
     assert "half" not in calls
     assert "plain" not in calls
     assert not list(node.data_dir.glob("**/*.container"))
+
+
+@pytest.mark.parametrize("sign", ["oom-by-state", "oom-by-file"])
+async def test_a_lack_of_memory_is_the_reason_of_its_own_attempt_only(node, engine, sign):
+    engine.make(sign)
+    killed = await node.run(task("true", memory=32 << 20))
+    assert outcome_code(killed.outcome, killed.reason) == "memory_max"
+    assert (await node.run(task("true"))).reason == "exit code 24"
+    (engine.folder / sign).unlink()
+    assert (await node.run(task("true", memory=32 << 20))).reason == "exit code 24"
+    assert not list(node.data_dir.glob("**/*.container*"))
 
 
 async def test_failures_before_the_start_have_their_own_codes(node, engine):
