@@ -1,0 +1,54 @@
+"""The shell scripts and the workflows of the project are valid."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.style.project_tools import ROOT
+
+WORKFLOWS = sorted((ROOT / ".github" / "workflows").glob("*.yml"))
+SCRIPTS = sorted(
+    path
+    for path in (*(ROOT / ".ci").iterdir(), *(ROOT / "tests").rglob("*.sh"))
+    if path.suffix == ".sh" or (path.is_file() and re.match(rb"#!.*sh\b", path.read_bytes()))
+)
+
+
+def lint(program: str, *files: Path) -> subprocess.CompletedProcess[str]:
+    # Without shellcheck, actionlint silently leaves out the commands of a workflow.
+    if missing := sorted(name for name in {program, "shellcheck"} if not shutil.which(name)):
+        pytest.skip(f"needs {' and '.join(missing)}; see .ci/install-programs")
+    return subprocess.run([program, *files], cwd=ROOT, capture_output=True, text=True, check=False)
+
+
+def test_shellcheck_accepts_the_scripts() -> None:
+    assert ROOT / ".ci" / "run" in SCRIPTS
+    result = lint("shellcheck", *SCRIPTS)
+    assert result.returncode == 0, result.stdout + result.stderr
+
+
+def test_actionlint_accepts_the_workflows() -> None:
+    result = lint("actionlint", *WORKFLOWS)
+    assert result.returncode == 0, result.stdout + result.stderr
+
+
+def test_actionlint_would_report_an_error_in_a_command(tmp_path: Path) -> None:
+    broken = tmp_path / "broken.yml"
+    broken.write_text(WORKFLOWS[0].read_text(encoding="utf-8").replace('"PATH=$PATH"', "PATH=$PATH"))
+    assert "SC2086" in lint("actionlint", broken).stdout
+
+
+@pytest.mark.parametrize(("name", "script"), [("tests", ".ci/run"), ("release", ".ci/release")])
+def test_a_workflow_only_calls_its_script_and_can_only_read(name: str, script: str) -> None:
+    workflow = yaml.safe_load((ROOT / ".github" / "workflows" / f"{name}.yml").read_text(encoding="utf-8"))
+    (job,) = workflow["jobs"].values()
+    assert [step["run"].split()[-1] for step in job["steps"] if "run" in step] == [script]
+    assert os.access(ROOT / script, os.X_OK)
+    assert job.get("permissions", workflow["permissions"]) == {"contents": "read"}
