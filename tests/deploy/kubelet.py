@@ -44,6 +44,8 @@ def image_variables() -> dict[str, str]:
     image = (ROOT / "deploy" / "container" / "Containerfile").read_text(encoding="utf-8").replace("\\\n", " ")
     (line,) = re.findall(r"^ENV (.*)", image, re.MULTILINE)
     variables = dict(word.replace('"', "").split("=") for word in line.split())
+    # A pod cannot write bytecode. Without that of the tests, each of its processes would compile all modules again.
+    variables["PYTHONPYCACHEPREFIX"] = sys.pycache_prefix or ""
     return variables | {"PATH": f"{Path(sys.executable).parent}:{os.defpath}", "PYTHONPATH": str(ROOT)}
 
 

@@ -5,6 +5,7 @@
 set -eu
 scratch=$1 packages=$2 repository=$3 python=$4
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8
+unset PYTHONPYCACHEPREFIX PYTHONDONTWRITEBYTECODE
 ((BASHPID == 1))
 hostname cronhost
 ip link set lo up
@@ -24,7 +25,7 @@ mkdir -m 1777 "$root/dev/shm"
 mount -t tmpfs -o mode=755,noexec,nosuid tmpfs "$root/run"
 mkdir -p "$root"/{packages,opt/peercron/bin,opt/source,.old}
 cp "$packages"/*.deb "$root/packages/"
-cp -r "$repository"/{peercron,deploy} "$root/opt/source/"
+cp -r --preserve=timestamps "$repository"/{peercron,deploy} "$root/opt/source/"
 libraries=$("$python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 python=$(readlink -f "$python")
 
@@ -56,6 +57,8 @@ for name, target in tomllib.loads(pathlib.Path(sys.argv[1]).read_text())["projec
     path.write_text(f"#!{sys.executable}\nimport sys\nfrom {module} import {function}\nsys.exit({function}())\n")
     path.chmod(0o755)
 END
+# The units cannot write bytecode, so each of their processes would compile all modules again.
+/opt/peercron/bin/python -I -c 'import peercron.cli.root, peercron.daemon.run, peercron.daemon.run_worker'
 useradd --system --shell /usr/sbin/nologin peercron
 install -d /etc/peercron
 echo PEERCRON_PEERS=127.0.0.1:7400 >/etc/peercron/peercron.env

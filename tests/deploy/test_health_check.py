@@ -76,6 +76,7 @@ def test_the_commands_of_the_image_and_of_compose_check_a_real_node(tmp_path, tl
     of_compose = yaml.safe_load((folder / "compose.yml").read_text())["x-node"]["healthcheck"]["test"][1:]
     peer, http, proxy = free_ports(3)
     environ = {"PYTHONPATH": str(ROOT), "PEERCRON_HTTP": f"127.0.0.1:{http}"}
+    environ["PYTHONPYCACHEPREFIX"] = sys.pycache_prefix or ""
     environ |= dict.fromkeys(("http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY"), f"http://127.0.0.1:{proxy}")
     cert, key = map(str, Authority(tmp_path).issue("a", "a"))
     environ |= {"PEERCRON_TLS_CERT": cert, "PEERCRON_TLS_KEY": key} if tls == "variables" else {}

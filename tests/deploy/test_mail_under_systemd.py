@@ -76,8 +76,9 @@ def download(folder: Path, package: str) -> None:
         pytest.skip(f"apt-get cannot download {package}")
 
 
-@pytest.fixture(params=["postfix", "exim4-daemon-light"])
-def host(request, tmp_path):
+@pytest.fixture(scope="module")
+def control_groups() -> Path:
+    """Return the root of the control groups. Skips the test if this machine cannot boot a host."""
     mounts = re.findall(r"(?m)^\S+ (\S+) cgroup2 rw", Path("/proc/mounts").read_text())
     programs = ("unshare", "nsenter", "ip", "apt-get", "/lib/systemd/systemd")
     if os.geteuid() or not mounts or not all(map(shutil.which, programs)):
@@ -86,11 +87,23 @@ def host(request, tmp_path):
         pytest.skip("cannot create namespaces")
     if {path.stat().st_dev for path in (REPOSITORY, Path(sys.prefix))} != {Path("/").stat().st_dev}:
         pytest.skip("the repository and Python must be on the root file system")
-    scratch, packages, log = tmp_path / "scratch", tmp_path / "packages", tmp_path / "boot.log"
+    return Path(mounts[0])
+
+
+@pytest.fixture(scope="module", params=["postfix", "exim4-daemon-light"])
+def packages(request, control_groups, tmp_path_factory) -> Path:
+    """Return a folder with the packages of a mail program. It has the name of that program."""
+    folder = tmp_path_factory.mktemp("packages") / request.param
+    folder.mkdir()
+    download(folder, request.param)
+    return folder
+
+
+@pytest.fixture
+def host(control_groups, packages, tmp_path):
+    scratch, log = tmp_path / "scratch", tmp_path / "boot.log"
     scratch.mkdir()
-    packages.mkdir()
-    download(packages, request.param)
-    group = Path(mounts[0], f"peercron-test-{os.getpid()}")
+    group = control_groups / f"peercron-test-{os.getpid()}"
     group.mkdir()
     script = [Path(__file__).with_name("mail_host.sh"), scratch, packages, REPOSITORY, sys.executable]
     enter = ["sh", "-c", 'echo $$ > "$0/cgroup.procs" && exec "$@"', group]
@@ -99,7 +112,7 @@ def host(request, tmp_path):
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
     try:
         found = asyncio.run(until(lambda: booted(process, log), 300))
-        found.run(f"systemctl start {'postfix@-' if request.param == 'postfix' else 'exim4'} peercron")
+        found.run(f"systemctl start {'postfix@-' if packages.name == 'postfix' else 'exim4'} peercron")
         yield found
     finally:
         process.kill()
