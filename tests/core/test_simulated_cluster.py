@@ -8,7 +8,7 @@ from traceback import format_exception
 
 import pytest
 
-from peercron.core.apply import apply
+from peercron.core.apply import apply, queue_deliveries
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob, ResumeJob
@@ -69,6 +69,19 @@ STEADY = {
     "mails": definition("mails", mode=Mode.QUEUE, queue="default/q", overlap=Overlap.ALLOW, concurrency=Concurrency(1)),
     "most": definition("most", trigger=EveryTrigger(4_000), mode=Mode.PARALLEL, sync=True, quorum=Quorum.MAJORITY),
 }
+#: The pauses of a queue item after a failed run, as docs/coordination.md promises them. The last one repeats.
+PROMISED_PAUSES_MS = (5_000, 30_000, 180_000, 900_000)
+
+
+@dataclass(frozen=True)
+class ItemPause:
+    """The promise to a run in mode queue that has failed: when it gets its next attempt."""
+
+    #: How many attempts the run had when the pause began.
+    attempts: int
+    earliest_ms: int
+    #: Lost attempts are deliveries too, so they may lengthen the pause.
+    latest_ms: int
 
 
 @dataclass
@@ -91,6 +104,8 @@ class Play:
         self.log: list[Command] = []
         self.spawned: dict[str, int] = {}
         self.started_at: dict[str, int] = {}
+        #: Run -> the pause that its item is in.
+        self.item_pauses: dict[str, ItemPause] = {}
         self.problems: list[str] = []
         for node in self.nodes:
             self.apply(OpenSession(info(node.name), 1))
@@ -101,11 +116,31 @@ class Play:
     def apply(self, command: Command) -> None:
         verdict = apply(self.state, command, self.now_ms)
         self.problems += self.history.violations(self.state)
+        self.follow_item_pauses()
         if error := internal_error(self.state, verdict):
             self.problems += [f"internal error in {command}:", *format_exception(error)]
         if hasattr(self, "planner"):
             # Sometimes the result is lost, and the planner learns that the outcome is unknown.
             self.planner.settle(command, verdict if self.dice.random() < 0.9 else None)
+
+    def follow_item_pauses(self) -> None:
+        """Note the pauses that have just begun, and check those that have just ended. Reads no time from an item."""
+        live = [self.state.runs[run_id] for run_id in self.state.live_runs.get(self.mails_uid, ())]
+        before, self.item_pauses = self.item_pauses, {}
+        for run in live:
+            pause = before.get(run.id)
+            if pause is not None and pause.attempts == len(run.attempts):
+                self.item_pauses[run.id] = pause
+            elif pause is not None and self.now_ms < pause.earliest_ms:
+                self.problems.append(f"run {run.id} is tried again {pause.earliest_ms - self.now_ms} ms too early")
+            elif run.attempts and run.attempts[-1].state is AttemptState.FAILED:
+                failures = sum(attempt.state is AttemptState.FAILED for attempt in run.attempts)
+                ends_ms = [self.now_ms + PROMISED_PAUSES_MS[:nth][-1] for nth in (failures, len(run.attempts))]
+                self.item_pauses[run.id] = ItemPause(len(run.attempts), *ends_ms)
+
+    @property
+    def mails_uid(self) -> str:
+        return self.state.job_uids.get("default/mails", "")
 
     def turn(self) -> None:
         self.dice.choice((
@@ -254,7 +289,8 @@ class Play:
         """Let all nodes return, and continue until all due slots have an outcome and all runs have ended.
 
         There are no user actions in this phase. Time stands still, unless the only work left is a run that must wait
-        before it starts. Then time jumps to the next instant at which something is due.
+        before it starts. Then time jumps to the next instant at which something is due, or to the promised end of the
+        pause of a queue item. An item that waits longer than promised is left over.
         """
         self.log.append(ResumeJob("default/mails"))  # a paused job receives no items
         for _ in range(400):
@@ -270,9 +306,13 @@ class Play:
             self.plan()
             due_ms = self.planner.next_due_ms()
             if not self.log and (due_ms is None or due_ms > self.now_ms):
-                if due_ms is None or not any(run.not_before_ms for run in self.state.runs.values()):
+                promised_ms = min((pause.latest_ms for pause in self.item_pauses.values()), default=0)
+                if due_ms is not None and any(run.not_before_ms for run in self.state.runs.values()):
+                    self.now_ms = due_ms
+                elif promised_ms > self.now_ms:
+                    self.now_ms = promised_ms
+                else:
                     return
-                self.now_ms = due_ms
             while self.log:
                 self.apply(self.log.pop(0))
         self.problems.append(f"the cluster does not become idle: {self.log}")
@@ -310,7 +350,9 @@ def play(seed: int, turns: int = 1_000, scene: type[Play] = Play) -> list[str]:
     return played.judge()
 
 
-@pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 40))])
+@pytest.mark.parametrize(
+    "seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(2, 40))]
+)
 def test_every_slot_is_decided_once_and_no_run_has_two_processes(seed: int) -> None:
     assert play(seed) == []
 
@@ -332,7 +374,7 @@ class UnstableNodes(Play):
         self.return_node()
 
 
-@pytest.mark.parametrize("seed", [pytest.param(seed, marks=pytest.mark.slow) for seed in range(12)])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(1, 12))])
 def test_no_slot_is_repeated_while_nodes_join_and_leave(seed: int) -> None:
     assert play(seed, scene=UnstableNodes) == []
 
@@ -382,4 +424,12 @@ def test_a_planner_that_forgets_a_slot_is_noticed(monkeypatch: pytest.MonkeyPatc
         return replace(fire, slots=()) if len(fire.slots) == 1 and fire.slots[0] % 7_000 == 0 else fire
 
     monkeypatch.setattr(planner, "next_fire", forgetful)
-    assert any(play(seed) for seed in range(5))
+    assert any("does not have exactly the slots" in problem for seed in range(5) for problem in play(seed))
+
+
+@pytest.mark.parametrize(("pause_ms", "expected"), [(0, "too early"), (3_600_000, "runs are left")])
+def test_an_item_that_pauses_for_another_time_than_promised_is_noticed(
+    pause_ms: int, expected: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(queue_deliveries, "item_pause_ms", lambda retry, deliveries: pause_ms)
+    assert any(expected in problem for seed in range(10) for problem in play(seed))
