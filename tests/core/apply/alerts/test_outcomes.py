@@ -6,6 +6,7 @@ from copy import deepcopy
 
 import pytest
 
+from peercron.core.apply.alerts import problems
 from peercron.core.apply.snapshot_restore import adopt
 from peercron.core.commands.alerts import BeginMessage, SetChannel
 from peercron.core.commands.jobs import PauseJob
@@ -279,7 +280,7 @@ def test_a_yearly_success_is_remembered_although_the_state_has_dropped_its_run(s
 
 
 def test_a_lost_node_names_the_runs_that_were_hit(shop, monkeypatch) -> None:
-    monkeypatch.setattr("peercron.core.apply.alerts.problems.RUNS_OF_LOST_NODE_KEPT", 3)
+    monkeypatch.setattr(problems, "RUNS_OF_LOST_NODE_KEPT", 3)
     shop.put(nodes=("a",), overlap=Overlap.ALLOW)
     shop.wait(5)
     hit = tuple(run.id for run in shop.running())
