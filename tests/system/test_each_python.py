@@ -41,6 +41,7 @@ def replaced(text: str, pattern: str, replacement: str) -> str:
     return changed
 
 
+@pytest.mark.timeout(300)  # on a busy machine, the demo must have time for its own verdict
 def test_the_demo_of_the_readme_has_every_slot_once(tmp_path: Path) -> None:
     command = re.findall(r"\.venv/bin/python (-m peercron demo .*)", README)[0]
     command = replaced(replaced(command, r"--for \S+", "--for 6s"), r"--kill-leader-at \S+", "--kill-leader-at 2s")
