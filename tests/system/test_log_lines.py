@@ -3,13 +3,10 @@
 import subprocess
 import zipfile
 
-import pytest
-
 from tests.system.processes import PEERCRON, Cluster, running, wait_for
 from tests.system.worker_processes import fleet_in, wait_connected
 from tests.upgrade.releases import WITH_WHEEL
 
-pytestmark = pytest.mark.slow
 SHELL = r"seq 100000; printf '\033[31mdisk\033[m full\n'"
 
 
@@ -39,8 +36,8 @@ def test_the_output_of_a_worker(tmp_path, monkeypatch):
         assert logs(fleet.cluster.nodes[2], run_id, "--lines", "38") == (5, "")
 
 
-def test_the_output_of_a_shard_on_a_node_of_the_last_release(tmp_path):
-    with zipfile.ZipFile(WITH_WHEEL[-1].wheel) as wheel:
+def test_the_output_of_a_shard_on_a_node_of_release_0_3_0(tmp_path):
+    with zipfile.ZipFile(next(each.wheel for each in WITH_WHEEL if each.name == "0.3.0")) as wheel:
         wheel.extractall(tmp_path / "old")
     cluster = Cluster(tmp_path, size=2)
     old, new = cluster.nodes

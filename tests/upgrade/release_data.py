@@ -129,7 +129,7 @@ def summary_of(state: ClusterState) -> dict[str, Any]:
         "seats": [f"{seat.name} {seat.role}" for seat in state.seats.values()],
         "removed": len(state.removed),
         "invitations": [f"{invited.name} {invited.role}" for invited in state.invitations.values()],
-        "drained": [state.seats[member].name for member in state.drained],
+        "drained": [(state.seats.get(each) or state.workers[each].info).name for each in state.drained],
         "jobs": {job.key: "paused" if job.paused else "" for job in state.jobs.values()},
         "deleted_jobs": sorted(state.deleted_jobs.values()),
         "ledger": dict(
@@ -140,4 +140,17 @@ def summary_of(state: ClusterState) -> dict[str, Any]:
             f"{name}/{key}": entry.value.hex() for name, keys in state.keys.items() for key, entry in keys.items()
         },
         "last_token": state.last_token,
+        **(_summary_of_level_4(state) if state.level >= 4 else {}),
+    }
+
+
+def _summary_of_level_4(state: ClusterState) -> dict[str, Any]:
+    return {
+        "tokens": [token.name for token in state.tokens.values()],
+        "workers": {worker.info.name: "online" if worker.open else "offline" for worker in state.workers.values()},
+        "removed_workers": len(state.removed_workers),
+        "revisions": {job.key: job.revision_number for job in state.jobs.values() if job.revision_number > 1},
+        "application_jobs": len(state.application_jobs),
+        "claimed_runs": [run for runs in state.claimed_runs.values() for run in runs],
+        "call_results": list(state.call_results),
     }

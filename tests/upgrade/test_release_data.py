@@ -146,7 +146,6 @@ def last_reason(cluster: Reopened, job: str) -> str:
     return found
 
 
-@pytest.mark.slow
 def test_the_next_version_passes_these_tests() -> None:
     """Run the other tests of this file with `next_version`, a simulated next version of peercron."""
     program = (

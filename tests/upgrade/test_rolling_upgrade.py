@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import compileall
+import json
 import re
-import zipfile
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -11,11 +13,14 @@ from typing import Any
 
 import pytest
 
+from peercron import __version__
 from peercron.core.feature_level import LEVEL
+from peercron.host.locked_directory import LockedDirectory
 from tests.system.acknowledged_writes import Writers, value_of
 from tests.system.processes import Cluster, Node, cluster_in, running, wait_for
 from tests.upgrade.release_data import Fixture
-from tests.upgrade.releases import WITH_WHEEL
+from tests.upgrade.releases import WITH_WHEEL, Release
+from tests.upgrade.with_token import cluster_with_token
 
 NEXT = Path(__file__).with_name("next_version.py")
 THIS_LEVEL, NEXT_LEVEL = LEVEL, LEVEL + 1
@@ -75,7 +80,6 @@ def write_many(node: Node) -> None:
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.slow  # the tests below run by default, and cover upgrades and downgrades too
 def test_a_rolling_upgrade_to_the_next_version_cannot_be_reverted(tmp_path: Path) -> None:
     fixture = Fixture("0.1.0")
     fixture.unpack_into(tmp_path)
@@ -98,6 +102,7 @@ def test_a_rolling_upgrade_to_the_next_version_cannot_be_reverted(tmp_path: Path
             assert "n3 runs 0." in detail
             assert "n3 runs 0." in refused(node, "/v1/preferred/pulse")
             assert [level_at(n) for n in cluster.nodes] == [THIS_LEVEL] * 3
+            assert touched(node)["zones"] == {"n1": "", "n2": "", "n3": ""}
             assert one_digest(cluster)
 
         # The last node is down for so long that it needs a snapshot, which the next version has written.
@@ -113,13 +118,15 @@ def test_a_rolling_upgrade_to_the_next_version_cannot_be_reverted(tmp_path: Path
         with under_writes(cluster):
             replace(three, run_next)
         wait_for(lambda: [level_at(n) for n in cluster.nodes] == [NEXT_LEVEL] * 3, "the next level")
+        # Each node opened its session without the new field. It sends the field now, and needs no restart for that.
+        zones = dict.fromkeys(("n1", "n2", "n3"), "north")
+        wait_for(lambda: touched(one)["zones"] == zones, "the new field of each member")
         for node in cluster.nodes:
             assert node.request("POST", f"/v1/touched/{node.name}")[0] == 200
         assert two.request("POST", "/v1/preferred/pulse")[0] == 200
         assert one_digest(cluster)
         assert touched(one)["touched"].keys() == {"n1", "n2", "n3"}
         assert touched(one)["priorities"] == dict.fromkeys(summary["jobs"], 0) | {"default/pulse": 7}
-        assert touched(one)["zones"] == {"n1": "", "n2": "", "n3": ""}
         assert touched(one) == touched(two) == touched(three)
         slots = sorted(row["slot"] for row in cluster.ledger("pulse"))
         assert slots == list(range(slots[0], slots[-1] + 1, 500))
@@ -137,21 +144,21 @@ def test_a_rolling_upgrade_to_the_next_version_cannot_be_reverted(tmp_path: Path
         run_next(one)
         one.spawn()
         one.wait_ready()
-        assert touched(one)["zones"] == {"n1": "north", "n2": "", "n3": ""}
+        assert touched(one)["zones"] == zones
         assert one_digest(cluster)
 
 
 @pytest.mark.timeout(300)
-def test_the_last_release_is_upgraded_node_by_node(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+@pytest.mark.parametrize("release", WITH_WHEEL[1:], ids=lambda release: release.name)  # 0.2.0 needs a step between
+def test_a_release_is_upgraded_node_by_node(tmp_path: Path, environment_of, release: Release) -> None:
     """Nodes of that release and of this version form one cluster with its data. No write and no slot is lost."""
-    release = WITH_WHEEL[-1]
-    old, fixture = tmp_path_factory.mktemp("old"), Fixture(release.name)
-    with zipfile.ZipFile(release.wheel) as wheel:
-        wheel.extractall(old)
+    fixture = Fixture(release.name)
     fixture.unpack_into(tmp_path)
-    cluster = Cluster(tmp_path)
+    cluster = cluster_with_token(tmp_path)
+    assert compileall.compile_dir(environment_of(release)["PYTHONPATH"], quiet=1)  # once, instead of in each node
     for node in cluster.nodes:
-        node.command[:1] = ["env", "PYTHONSAFEPATH=1", f"PYTHONPATH={old}", *node.command[:1]]
+        declare_in_place(node.data_dir)
+        node.command[:0] = ["env", *[f"{name}={value}" for name, value in environment_of(release).items()]]
     with running(cluster):
         summary = fixture.summary()
         assert {row["version"] for row in cluster.nodes[0].status()["members"] if "version" in row} == {release.version}
@@ -163,22 +170,29 @@ def test_the_last_release_is_upgraded_node_by_node(tmp_path: Path, tmp_path_fact
                 replace(node, run_without_environment)
             assert one_digest(cluster)
         wait_for(lambda: [level_at(n) for n in cluster.nodes] == [THIS_LEVEL] * 3, "the level of this version")
+        assert {row["version"] for row in cluster.nodes[0].status()["members"] if "version" in row} == {__version__}
         assert {job["key"] for job in cluster.nodes[0].get("/v1/jobs")["jobs"]} == {*summary["jobs"], "default/pulse"}
         slots = sorted(row["slot"] for row in cluster.ledger("pulse"))
         assert slots == list(range(slots[0], slots[-1] + 1, 500))
         assert one_digest(cluster)
 
 
+def declare_in_place(data_dir: Path) -> None:
+    """Let the node believe that its directory was always here. The node of a copy waits for its old session to end."""
+    file, directory = data_dir / "identity.json", LockedDirectory(data_dir)
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"place": directory._place()}))
+    directory.close()
+
+
 def run_without_environment(node: Node) -> None:
     """Remove the environment variables that select the release. At its next start, the node runs this version."""
-    node.command[:3] = []
+    del node.command[: node.command.index(sys.executable)]
 
 
 def last_line(node: Node) -> str:
     return node.log_text().strip().splitlines()[-1]
 
 
-@pytest.mark.slow
 def test_a_downgraded_node_stops_at_the_first_newer_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("NEXT_SNAPSHOT_BYTES", str(1 << 30))
     cluster = Cluster(tmp_path)

@@ -9,6 +9,7 @@ import os
 import subprocess
 import sys
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -16,17 +17,26 @@ import msgpack
 import pytest
 
 from peercron.core.apply import apply
+from peercron.core.apply.audit import apply_for
 from peercron.core.cluster_state import ClusterState
-from peercron.core.command_result import Refused, Verdict
+from peercron.core.command_result import Done, Refused, Verdict
 from peercron.core.commands import Command, Proposal
 from peercron.core.commands.members import OpenSession
+from peercron.core.commands.tokens import CreateToken
+from peercron.core.commands.workers import OpenWorkerSession
 from peercron.core.feature_level import info_in_level, level_of
+from peercron.core.limits import UNCLAIMED_JOB_KEPT_MS
+from peercron.core.model.tokens import Scope
 from peercron.wire.codec import pack_proposal, unpack_proposal
 from tests.core.builders import NOW, info
 from tests.core.cluster_at_limits import BusyCluster
 from tests.core.random_alerts import some_alert_command
+from tests.core.random_application_jobs import some_command_with_applications
 from tests.core.random_commands import some_command
+from tests.core.random_workers import some_command_with_workers
 from tests.core.state_digest import digest, digest_rows, plain
+from tests.core.test_golden_results import GENERATORS_OF_4, SENDERS
+from tests.core.worker_builders import GROUPS, digest_of, opening
 from tests.upgrade.invalid_commands import INVALID_COMMANDS
 from tests.upgrade.releases import WITH_WHEEL, Release
 
@@ -37,24 +47,24 @@ RANDOM_STEPS, CLUSTER_STEPS = 400, 700
 class Comparison:
     """Applies commands with this version, and compares the results with those of a release."""
 
-    def __init__(self, release: Release) -> None:
-        self.release = release
+    def __init__(self, release: Release, environment: dict[str, str]) -> None:
+        self.release, self._environment = release, environment
         self.steps: list[tuple[Command, str, str]] = []
-        self._rows: list[tuple[int, bytes]] = []
+        self._rows: list[tuple[int, str, bytes]] = []
 
-    def apply(self, state: ClusterState, command: Command, now_ms: int) -> Verdict | None:
+    def apply(self, state: ClusterState, command: Command, now_ms: int, sender: str = "") -> Verdict | None:
         """Apply and record a command. Returns None, and does nothing, if the release does not know the command.
 
-        Members open their sessions with the release's feature level at most, so the cluster never rises above it.
+        Nodes open their sessions with the release's feature level at most, so the cluster never rises above it.
         """
         level = self.release.level
-        if isinstance(command, OpenSession):
+        if isinstance(command, OpenSession | OpenWorkerSession):
             known = info_in_level(command.info, level)
             command = replace(command, info=replace(known, level=min(known.level, level)))
         if level_of(command) > level:
             return None
-        self._rows.append((now_ms, pack_proposal(Proposal("m", 1, len(self._rows), 0, command))))
-        verdict = apply(state, command, now_ms)
+        self._rows.append((now_ms, sender, pack_proposal(Proposal("m", 1, len(self._rows), 0, command))))
+        verdict = apply_for(state, sender, command, partial(apply, state, command, now_ms))
         self.steps.append((command, repr(plain(verdict)), digest(state)))
         return verdict
 
@@ -67,7 +77,7 @@ class Comparison:
             assert found == theirs[1], f"after command {n}, {command}: {self._difference(n)}"
 
     def _run_release(self, *arguments: str) -> bytes:
-        environment = {**os.environ, "PYTHONPATH": str(self.release.wheel)}
+        environment = {**os.environ, **self._environment}
         command, stream = [sys.executable, str(PROGRAM), *arguments], b"".join(map(msgpack.packb, self._rows))
         done = subprocess.run(command, env=environment, input=stream, capture_output=True, check=False)
         assert done.returncode == 0, done.stderr.decode()
@@ -76,21 +86,22 @@ class Comparison:
     def _difference(self, n: int) -> str:
         """Describe the first rows that differ between the states of both versions after command number n."""
         state = ClusterState()
-        for now_ms, proposal in self._rows[: n + 1]:
-            apply(state, unpack_proposal(proposal).command, now_ms)
+        for now_ms, sender, proposal in self._rows[: n + 1]:
+            command = unpack_proposal(proposal).command
+            apply_for(state, sender, command, partial(apply, state, command, now_ms))
         theirs, ours = self._run_release(str(n)).decode().splitlines(), [str(row) for row in digest_rows(state)]
         only_theirs, only_ours = [row for row in theirs if row not in ours], [row for row in ours if row not in theirs]
         return f"{self.release.name} has {only_theirs[:3]}, this version has {only_ours[:3]}"
 
 
 @pytest.fixture(params=WITH_WHEEL, ids=lambda release: release.name)
-def comparison(request: pytest.FixtureRequest) -> Comparison:
-    return Comparison(request.param)
+def comparison(request: pytest.FixtureRequest, environment_of) -> Comparison:
+    return Comparison(request.param, environment_of(request.param))
 
 
 def seeds(quick: int, total: int) -> list[object]:
     """Return the seeds below `total`. Only those below `quick` are part of the default run."""
-    return [pytest.param(seed, marks=() if seed < quick else pytest.mark.slow) for seed in range(total)]
+    return [pytest.param(seed, marks=() if seed < quick else pytest.mark.exhaustive) for seed in range(total)]
 
 
 @pytest.mark.parametrize("seed", seeds(2, 20))
@@ -118,6 +129,37 @@ def test_a_busy_cluster_has_the_same_state(comparison: Comparison, seed: int) ->
     while len(comparison.steps) < CLUSTER_STEPS:
         cluster.turn()
     assert cluster.state.level == comparison.release.level
+    comparison.check()
+
+
+def first_commands(*, has_workers: bool) -> list[Command]:
+    """Return the commands that give a cluster its members, and on request its tokens and workers."""
+    if not has_workers:
+        return [OpenSession(info(name), 1) for name in "ab"]
+    return [
+        OpenSession(info("a"), 1),
+        CreateToken("admin", digest_of("admin"), (Scope.ADMIN,)),
+        *[CreateToken(f"{group}-hosts", digest_of(group), (Scope.WORKER,), 0, group) for group in GROUPS],
+        *[opening(name, runs_max=1) for name in "pqr"],
+    ]
+
+
+@pytest.mark.parametrize("seed", seeds(1, 10))
+@pytest.mark.parametrize("subject", GENERATORS_OF_4, ids=lambda name: name.removesuffix(".txt"))
+@pytest.mark.parametrize(
+    "comparison", [each for each in WITH_WHEEL if each.level >= 4], ids=lambda each: each.name, indirect=True
+)
+def test_commands_of_level_4_give_the_same_state(comparison: Comparison, subject: str, seed: int) -> None:
+    """The commands have senders, because revisions store their authors. The golden results use other seeds."""
+    generators, dice, state, now_ms = GENERATORS_OF_4[subject][0], Random(100 + seed), ClusterState(), NOW
+    for command in first_commands(has_workers=some_command_with_workers in generators):
+        assert isinstance(comparison.apply(state, command, now_ms), Done)
+    for step in range(RANDOM_STEPS):
+        now_ms += dice.choice((0, 0, 1, 400, 1_000, 5_000, dice.choice((1, 1, 1, 4_000_000))))
+        if some_command_with_applications in generators and step % 100 == 80:
+            now_ms += UNCLAIMED_JOB_KEPT_MS
+        comparison.apply(state, generators[step % len(generators)](dice, state), now_ms, dice.choice(SENDERS))
+    assert state.level == comparison.release.level
     comparison.check()
 
 

@@ -11,19 +11,25 @@ from __future__ import annotations
 import gzip
 import io
 import json
+import os
 import signal
 import sys
 import tarfile
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
 from peercron import __version__
+from peercron.api.credentials import digest_of
 from peercron.core.feature_level import LEVEL
+from peercron.execution.host_processes import send_signal_to_all
 from tests.reserved_ports import free_ports
-from tests.system.processes import Cluster, Node, entries, running, wait_for
+from tests.system.processes import PEERCRON, Cluster, Node, entries, running, wait_for
 from tests.upgrade.release_data import Fixture, Reopened, summary_of
+from tests.upgrade.with_token import ADMIN_TOKEN, cluster_with_token
 
 #: A release's fixture may be written before the release has its final version number.
 RELEASE = __version__.partition(".dev")[0]
@@ -54,12 +60,13 @@ JOBS: tuple[dict[str, Any], ...] = (
 
 
 def main() -> None:
+    os.environ["PYTHONPATH"] = str(Path(__file__).parents[2])  # for the nodes, which run `fixture_jobs`
     with tempfile.TemporaryDirectory() as folder:
-        cluster = Cluster(Path(folder))
+        cluster = cluster_with_token(Path(folder))
         for node in cluster.nodes:
             node.command[1:3] = [str(Path(__file__).with_name("node_with_early_snapshots.py"))]
-        with running(cluster):
-            fill(cluster)
+        with running(cluster), workers_of(cluster) as workers:
+            fill(cluster, workers)
             ((index, digest),) = set(cluster.digests().values())
             for node in cluster.nodes:
                 node.signal(signal.SIGKILL)
@@ -77,8 +84,11 @@ def main() -> None:
     sys.stdout.write(fixture.summary_file.read_text())
 
 
-def fill(cluster: Cluster) -> None:
+def fill(cluster: Cluster, workers: dict[str, Node]) -> None:
     """Use most features, wait for snapshots, and continue, so that the log has entries after the snapshot."""
+    admin = {"name": "admin", "scopes": ["admin"], "digest": digest_of(ADMIN_TOKEN).hex()}
+    cluster.request("POST", "/v1/tokens", admin)
+    wait_for(lambda: all(node.status().get("level") == LEVEL for node in cluster.nodes), "the feature level")
     for job in JOBS:
         cluster.request("POST", "/v1/jobs", job)
     wait_for(lambda: outcomes(cluster, "beat", "succeeded") > 3, "runs that succeed")
@@ -96,6 +106,8 @@ def fill(cluster: Cluster) -> None:
     leader.stop()
     leader.spawn()
     cluster.wait_ready()
+    use_level_4(cluster)
+    use_workers(cluster, workers)
     wait_for(lambda: all(list(node.data_dir.rglob("snapshot-*.pcs")) for node in cluster.nodes), "snapshots")
 
     for job in JOBS:
@@ -108,8 +120,12 @@ def fill(cluster: Cluster) -> None:
     cluster.request("POST", "/v1/members/n3:drain")
     cluster.request("POST", "/v1/members", {"address": "127.0.0.1:9", "role": "witness", "name": "expected"})
     wait_until_idle(cluster)
+    take_snapshots(cluster)
     for n in range(12):
         cluster.request("DELETE", f"/v1/state/config/k{n}")
+    cluster.request("POST", "/v1/jobs/draft:rollback", {"number": 1})
+    cluster.request("POST", "/v1/jobs/draft:move", {"namespace": "ops", "name": "changed"})
+    use_scheduler(cluster)
     for node in cluster.nodes:
         cluster.request("PUT", f"/v1/state/config/{node.name}", node.name.encode())
         for request in REFUSED:
@@ -212,6 +228,144 @@ def use_level_3(cluster: Cluster) -> None:
         wait_for(lambda name=name: ended(cluster, name), f"the run of {name} to end")
 
 
+#: Jobs with keys of feature level 4. They start only when `use_level_4` causes it.
+LEVEL_4_JOBS: tuple[dict[str, Any], ...] = (
+    {
+        "name": "twice",
+        "schedule": [SELDOM, "30 14 29 2 *"],
+        "not_before": "2090-01-01",
+        "not_after": "2099-12-31",
+        "shell": "true",
+        "lost_after": "2m",
+        "exit_codes": {"success": [24], "no_retry": [2]},
+        "env_file": "/etc/shop/.env",
+        "env": {"DSN": {"file": "/run/secrets/dsn", "mask": False}},
+        "ping": {"file": "/run/secrets/ping-url"},
+        "ping_also": ["start", "fail"],
+    },
+    {"name": "moved", "schedule": "0 9 1 8 *", "calendar": {"exclude": ["holidays"], "move": "next"}, "shell": "true"},
+    {
+        "name": "boxed",
+        "at": "2099-01-01T00:00:00Z",
+        "container": {"image": "report:1.4", "command": ["--all"], "mounts": ["cache:/cache"], "pull": "never"},
+    },
+    {
+        "name": "secret-url",
+        "at": "2099-01-01T00:00:00Z",
+        "http": {"url": {"env": "HOOK_URL"}, "headers": {"X-Key": {"file": "/run/secrets/key"}}, "proxy": False},
+    },
+    {"name": "parts", "mode": "parallel", "shards": 5, "shell": "test $PEERCRON_SHARD_INDEX != 3"},
+    {"name": "price", "class": "tests.upgrade.fixture_jobs:Price", "queue": "prices", "keep_result": "30d"},
+    {"name": "orders", "schedule": SELDOM, "shell": "true"},
+    {"name": "rates", "schedule": SELDOM, "shell": "true"},
+    {"name": "invoice", "after": ["orders", "rates"], "shell": "true"},
+)
+
+
+def use_level_4(cluster: Cluster) -> None:
+    """Use most features that came with feature level 4, except workers and schedulers."""
+    for job in LEVEL_4_JOBS:
+        cluster.request("POST", "/v1/jobs", job)
+    for n in (1, 2, 3):
+        cluster.add_job({"name": "draft", "schedule": SELDOM, "shell": f"echo revision {n}"})
+    for name in ("draft", "parts", "orders"):  # `invoice` keeps waiting for `rates`
+        cluster.request("POST", f"/v1/jobs/{name}:run")
+    saturday = {"from": "2020-07-31T00:00:00Z", "to": "2020-08-04T00:00:00Z", "force": True}
+    assert len(cluster.request("POST", "/v1/jobs/moved:backfill", saturday)["runs"]) == 1
+    call = cluster.request("POST", "/v1/queues/default/prices/items", {"payload": {}})["id"]
+    cluster.request("POST", "/v1/queues/default/prices/items", {"payload": {}, "delay": "8000h"})
+    for name in ("draft", "parts", "orders", "moved"):
+        wait_for(lambda name=name: ended(cluster, name), f"the run of {name} to end")
+    result = f"/v1/queues/default/prices/items/{call}/result"
+    wait_for(lambda: cluster.request("GET", result)["status"] == "succeeded", "the result of the call")
+
+
+def use_scheduler(cluster: Cluster) -> None:
+    """Act as a scheduler inside an application: declare a stored job, end one of its runs, and leave one live."""
+    scheduler = cluster.request("POST", "/v1/schedulers", {"label": "shop:1", "ttl": "8000h"})["scheduler"]
+    job = {"job": "default/expire-carts", "scheduler": scheduler, "version": "1"}
+    texts = {"function": "shop:expire_carts", "schedule": "interval[0:01:00]", "store": "default", "data": "{}"}
+    first_ms = 1_600_000_000_000
+    cluster.request("POST", "/v1/application-jobs:declare", job | texts | {"next_ms": first_ms})
+    for slot_ms, next_ms in ((first_ms, first_ms + 60_000), (first_ms + 60_000, 4_000_000_000_000)):
+        claim = job | {"due_ms": slot_ms, "slot_ms": slot_ms, "next_ms": next_ms}
+        run = cluster.request("POST", "/v1/application-jobs:claim", claim)["run"]
+        assert run
+        if slot_ms == first_ms:
+            end = {"run": run, "scheduler": scheduler, "outcome": "succeeded"}
+            cluster.request("POST", "/v1/application-jobs:finish", end)
+
+
+WORKER_JOBS: tuple[dict[str, Any], ...] = (
+    {"name": "patient", "lost_after": "30d", "command": ["sleep", "600"]},
+    {"name": "afar", "where": 'tag.disk == "ssd"', "shell": "echo on a worker"},
+    {
+        "name": "rolls",
+        "nodes": ["online", "drained"],
+        "mode": "parallel",
+        "concurrency": {"per_job": 1},
+        "max_failures": "5%",
+        "timeout": "10m",
+        "shell": "exit 1",
+    },
+)
+
+
+@contextmanager
+def workers_of(cluster: Cluster) -> Iterator[dict[str, Node]]:
+    """Yield workers that are not started yet, by their names. A name says in which state the worker ends."""
+    addresses = ",".join(f"{node.host}:{node.http_port}" for node in cluster.nodes)
+    command = [*PEERCRON, "worker", "--addr", addresses, "--token-file", str(cluster.folder / "web.token")]
+    workers = {}
+    for name in ("lost", "online", "drained", "removed"):
+        folder = cluster.folder / name
+        own = ("--name", name, "--data-dir", str(folder), "--tag", "disk=ssd")
+        workers[name] = Node(name, 0, 0, folder, cluster.folder / f"{name}.log", [*command, *own])
+    try:
+        yield workers
+    finally:
+        for worker in workers.values():
+            kill_with_runs(worker)
+
+
+def kill_with_runs(worker: Node) -> None:
+    if worker.alive:
+        worker.kill()
+    send_signal_to_all(worker.guardians(), signal.SIGTERM)
+
+
+def use_workers(cluster: Cluster, workers: dict[str, Node]) -> None:
+    """Leave workers in each state, a disconnected attempt, and a rolling run that has stopped."""
+
+    def join(*names: str) -> None:
+        for name in names:
+            workers[name].spawn()
+        wait_for(lambda: online() >= set(names), f"the workers {names}", 120)
+
+    def online() -> set[str]:
+        return {row["name"] for row in cluster.request("GET", "/v1/workers")["workers"] if row["state"] == "online"}
+
+    def patient() -> dict[str, Any]:
+        return next(iter(cluster.runs("patient")[0]["attempts"]), {})
+
+    token = cluster.request("POST", "/v1/tokens", {"name": "web", "scopes": ["worker"], "group": "web"})["token"]
+    (cluster.folder / "web.token").write_text(token)
+    join("lost")
+    for job in WORKER_JOBS:
+        cluster.request("POST", "/v1/jobs", job | {"workers": ["web"]})
+    cluster.request("POST", "/v1/jobs/patient:run")
+    wait_for(lambda: patient().get("lost_after_ms"), "the run on the worker")
+    kill_with_runs(workers["lost"])
+    join("online", "drained", "removed")
+    assert workers["removed"].stop() == 0
+    cluster.request("DELETE", "/v1/workers/removed")
+    wait_for(lambda: patient().get("disconnected"), "the loss of the worker", 120)
+    for name in ("afar", "rolls"):
+        cluster.request("POST", f"/v1/jobs/{name}:run")
+        wait_for(lambda name=name: ended(cluster, name), f"the run of {name} to end")
+    cluster.request("POST", "/v1/workers/drained:drain")
+
+
 def ended(cluster: Cluster, job: str) -> bool:
     return any(row["outcome"] in ("succeeded", "failed") for row in cluster.ledger(job))
 
@@ -223,6 +377,7 @@ def add_and_remove_member(cluster: Cluster) -> None:
     command = [
         *(sys.executable, "-m", "peercron", "--join", f"127.0.0.1:{cluster.nodes[0].peer_port}", "--name", "n4"),
         *("--self", f"127.0.0.1:{peer_port}", "--data-dir", str(folder), "--http", f"127.0.0.1:{http_port}"),
+        *cluster.flags,
     ]
     new_node = Node("n4", peer_port, http_port, folder, cluster.folder / "n4.log", command)
     cluster.request("POST", "/v1/members", {"address": f"127.0.0.1:{peer_port}", "name": "n4"})
@@ -246,6 +401,13 @@ REFUSED: tuple[tuple[Any, ...], ...] = (
     ("DELETE", "/v1/jobs/nowhere"),
     ("POST", "/v1/runs/1%2F0:cancel"),
 )
+
+
+def take_snapshots(cluster: Cluster) -> None:
+    """Let all nodes take a snapshot now, so that the few entries that follow stay in their logs."""
+    before = set(cluster.folder.rglob("snapshot-*.pcs"))
+    cluster.request("PUT", "/v1/state/config/k0", bytes(32_768))
+    wait_for(lambda: all(set(node.data_dir.rglob("snapshot-*.pcs")) - before for node in cluster.nodes), "snapshots")
 
 
 def wait_until_idle(cluster: Cluster) -> None:
