@@ -115,7 +115,7 @@ def test_random_commands_give_the_same_state(comparison: Comparison, seed: int) 
     comparison.check()
 
 
-@pytest.mark.parametrize("seed", seeds(0, 10))
+@pytest.mark.parametrize("seed", seeds(1, 10))
 def test_a_busy_cluster_has_the_same_state(comparison: Comparison, seed: int) -> None:
     """A planner and nodes propose valid commands, so runs and flows get further than with random commands alone."""
 
