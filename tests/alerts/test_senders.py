@@ -253,6 +253,7 @@ async def test_the_error_says_why_a_message_was_not_sent(receiver: Receiver, out
         await send(outbox, Channel(ChannelKind.SLACK, file="/nowhere"), message())
 
 
+@pytest.mark.processes
 async def test_a_command_channel_gets_the_message_on_standard_input(outbox: Outbox, tmp_path: Path) -> None:
     shell = f'cat > {tmp_path}/text; echo "$PEERCRON_ALERT_TITLE"'
     assert await send(outbox, Channel(ChannelKind.COMMAND, shell), message()) == "[prod] job backup failed"
@@ -345,6 +346,7 @@ async def test_mail_to_an_invalid_address_is_refused_with_a_reason(outbox: Outbo
         await send(outbox, Channel(ChannelKind.MAIL, address), message())
 
 
+@pytest.mark.processes
 async def test_a_command_that_takes_too_long_is_killed_with_all_processes_that_it_started(
     outbox: Outbox, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -361,6 +363,7 @@ def has_ended(pid: int) -> bool:
         return True
 
 
+@pytest.mark.processes
 async def test_a_sendmail_that_hangs_is_a_failure(
     outbox: Outbox, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -372,6 +375,7 @@ async def test_a_sendmail_that_hangs_is_a_failure(
         await send(outbox, Channel(ChannelKind.MAIL, "ops@example.org"), message())
 
 
+@pytest.mark.processes
 async def test_a_command_may_print_much_and_leave_a_process_behind(outbox: Outbox, tmp_path: Path) -> None:
     shell = f"cat > {tmp_path}/got; yes | head -c 50000000; sleep 5 &"
     answer = await asyncio.wait_for(send(outbox, Channel(ChannelKind.COMMAND, shell), message()), 4)
@@ -409,6 +413,7 @@ async def test_a_thread_that_cannot_start_uses_up_no_place(monkeypatch: pytest.M
     assert await daemon_threads.in_daemon_thread(int, "7") == 7
 
 
+@pytest.mark.processes
 def test_a_command_runs_although_the_node_has_many_open_files() -> None:
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(4_096, before[1]), before[1]))

@@ -17,6 +17,8 @@ from peercron.http.interfaces import BACKGROUND
 from tests.core.builders import info
 from tests.http.conftest import Site
 
+pytestmark = pytest.mark.processes
+
 
 class Outage:
     """A cluster without a leader, and the titles of the messages that its channel has received."""

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from peercron.cli.errors import DEGRADED, FAILED
 from tests.cli.conftest import Shell
 
 
+@pytest.mark.processes
 def test_a_channel_is_set_tested_listed_and_deleted(shell: Shell, tmp_path: Path) -> None:
     target = f"cat > {tmp_path}/got; echo received"
     shell.ok("channel", "set", "ops", "command", target, "--digest", "07:00", "--quiet-hours", "22:00-07:00")
@@ -43,6 +46,7 @@ def test_silence_and_route_print_their_result_for_programs(shell: Shell) -> None
     assert shell.ok("alert", "silence", "back*", "-o", "name") == "back*\n"
 
 
+@pytest.mark.processes
 def test_channel_test_prints_the_name_of_the_channel(shell: Shell) -> None:
     shell.ok("channel", "set", "ops", "command", "true")
     assert shell("channel", "test", "ops", "-o", "name").stdout == "ops\n"

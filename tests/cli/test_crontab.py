@@ -266,6 +266,7 @@ def test_an_import_during_an_upgrade_names_the_jobs_that_lose_their_background_p
     assert "is left out" not in warnings("@daily backup\n")
 
 
+@pytest.mark.processes
 def test_a_run_waits_for_its_processes_in_the_background_and_keeps_the_exit_code() -> None:
     import subprocess
 
@@ -424,6 +425,7 @@ def test_an_import_warns_if_jobs_run_as_the_wrong_user(
     assert bool(warning) == ("n1" in output)
 
 
+@pytest.mark.processes
 def test_the_input_after_a_percent_sign_reaches_the_command() -> None:
     import subprocess
 

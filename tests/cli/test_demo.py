@@ -176,6 +176,7 @@ def run_in_shop(job: SampleJob, slot_s: float = 0) -> subprocess.CompletedProces
     return subprocess.run(keys["command"], cwd=keys["cwd"], env=environ, capture_output=True, text=True, check=False)
 
 
+@pytest.mark.processes
 def test_the_second_revision_makes_billing_fail_with_a_real_error(tmp_path: Path) -> None:
     job = next(job for job in set_up_shop(tmp_path) if job.key == "billing/charge")
     failed = run_in_shop(with_mistake(job))
@@ -183,6 +184,7 @@ def test_the_second_revision_makes_billing_fail_with_a_real_error(tmp_path: Path
     assert failed.stderr.endswith("\x1b[1;31msqlite3.OperationalError: unable to open database file\x1b[0m\n")
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("since_start_s", "slot_age_s", "fails"), [(20, 0, True), (20, 11, False), (35, 0, False)])
 def test_the_rates_fail_for_some_slots_until_a_retry(tmp_path: Path, since_start_s, slot_age_s, fails) -> None:
     job = next(job for job in set_up_shop(tmp_path) if job.key == "etl/fx-rates")

@@ -109,6 +109,7 @@ def test_list_and_show_name_the_holders(shell: Shell) -> None:
     assert "kind  free" in shell.ok("lock", "show", "nobody")
 
 
+@pytest.mark.processes
 def test_a_command_runs_under_the_lock(shell: Shell, tmp_path: Path) -> None:
     dump = tmp_path / "environment"
     result = shell(
@@ -121,6 +122,7 @@ def test_a_command_runs_under_the_lock(shell: Shell, tmp_path: Path) -> None:
     assert shell.node.state.locks == {}, "the lock must be released"
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("command", "status"), [(["sh", "-c", "exit 7"], 7), (["sh", "-c", "kill -9 $$"], 137), (["/no/such"], 127)]
 )
@@ -129,12 +131,14 @@ def test_the_exit_code_of_the_command_is_passed_on(shell: Shell, command: list[s
     assert shell.node.state.locks == {}
 
 
+@pytest.mark.processes
 def test_the_lock_is_renewed_while_the_command_runs(shell: Shell) -> None:
     assert shell("lock", "acquire", "db", "--ttl", "1500ms", "--", "sleep", "2").exit_code == 0
     assert len(shell.node.renewed) >= 2
     assert set(shell.node.renewed) == {shell.node.state.last_token}
 
 
+@pytest.mark.processes
 def test_a_command_is_ended_when_its_lock_is_lost(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     """The next renewal reports that the lock is lost. Then the command and all its children are ended."""
     renewed = shell.node.renew
@@ -165,6 +169,7 @@ def test_a_command_of_another_user_is_waited_for(
     assert "cannot send SIGTERM: the command runs as another user" in capfd.readouterr().err
 
 
+@pytest.mark.processes
 def test_a_command_is_ended_in_time_if_its_lock_cannot_be_renewed(
     shell: Shell, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -193,6 +198,7 @@ os.kill(os.getpid(), getattr(signal, sys.argv[1]))
 """
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("how", ["SIGKILL", "SIGSTOP"])
 @pytest.mark.parametrize("command", ["sleep 60", "trap '' TERM; sleep 60 & sleep 60; sleep 60"])
 def test_the_watchdog_ends_the_command_when_its_holder_is_killed_or_hangs(how: str, command: str) -> None:
@@ -233,6 +239,7 @@ def test_the_watchdog_counts_the_time_in_which_the_host_is_suspended(monkeypatch
     assert lock_watchdog.now_s() > watchdog.kill_at_s
 
 
+@pytest.mark.processes
 def test_a_command_that_the_watchdog_has_ended_counts_as_ended(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     """The test simulates that `lock acquire` hangs until the watchdog has ended the command."""
     wait = subprocess.Popen.wait
@@ -265,6 +272,7 @@ def test_a_grant_that_arrives_after_its_end_starts_no_command(shell: Shell, monk
     assert (result.exit_code, "held by n1/7/main" in result.stderr) == (124, True)
 
 
+@pytest.mark.processes
 def test_a_lock_inside_a_run_belongs_to_the_run(shell: Shell, tmp_path: Path) -> None:
     """The lock ends with the attempt of the run.
 
@@ -313,6 +321,7 @@ def _attempt(shell: Shell) -> tuple[str, int]:
     return run_id, shell.node.state.runs[run_id].attempts[-1].token
 
 
+@pytest.mark.processes
 def test_the_exit_code_is_passed_on_even_if_the_lock_was_released_early(shell: Shell) -> None:
     """Another client releases the lock just before the command starts."""
     script = "import sys; sys.exit(3)"

@@ -30,6 +30,7 @@ class Terminal(io.StringIO):
         return True
 
 
+@pytest.mark.processes
 def test_lists_go_through_a_pager_on_a_terminal(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     terminal = Terminal()
     monkeypatch.setattr("sys.stdout", terminal)

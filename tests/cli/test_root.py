@@ -55,6 +55,7 @@ def test_a_jobs_toml_is_utf_8_in_any_terminal(tmp_path: Path) -> None:
     assert (result.exit_code, "echo …".encode() in result.stdout_bytes) == (0, True)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     "args",
     [
@@ -78,6 +79,7 @@ def test_client_commands_load_no_node(args: tuple[str, ...]) -> None:
     assert not modules & HEAVY
 
 
+@pytest.mark.processes
 def test_help_loads_no_command() -> None:
     assert not {
         name
@@ -226,6 +228,7 @@ def test_version_is_printed() -> None:
     assert CliRunner().invoke(cli, ["version", "-o", "name"]).output == f"{__version__}\n"
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("shell_name", ["bash", "zsh", "fish"])
 def test_each_shell_has_a_completion_script(shell_name: str) -> None:
     result = CliRunner().invoke(cli, ["completion", shell_name])
@@ -268,11 +271,13 @@ def test_completion_offers_no_names_if_no_node_answers() -> None:
     assert (result.output.strip(), result.exit_code) == ("", 0)
 
 
+@pytest.mark.processes
 def test_python_m_peercron_runs_the_command_line() -> None:
     result = subprocess.run([sys.executable, "-m", "peercron", "version"], capture_output=True, text=True, check=True)
     assert result.stdout.startswith("peercron ")
 
 
+@pytest.mark.processes
 def test_a_closed_pipe_causes_no_traceback() -> None:
     command = [sys.executable, "-m", "peercron", "job", "--help"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:

@@ -208,6 +208,7 @@ def until(end: int, wanted: bytes) -> None:
     pytest.fail(f"{wanted!r} is not among {seen!r}")
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("how", ["q", "Ctrl-C"])
 def test_a_live_screen_is_updated_until_it_is_quit(busy: Shell, how: str) -> None:
     with terminal(busy.url) as (process, end):
@@ -223,6 +224,7 @@ def test_a_live_screen_is_updated_until_it_is_quit(busy: Shell, how: str) -> Non
         assert process.wait(SEEN_S) == 0
 
 
+@pytest.mark.processes
 def test_without_jobs_no_key_begins_a_hidden_search(shell: Shell) -> None:
     with terminal(shell.url) as (process, end):
         until(end, b"n1")
@@ -248,6 +250,7 @@ def until_shown(end: int, stream: pyte.ByteStream, wanted: str) -> None:
     pytest.fail(f"{wanted!r} is not among {stream.listener.display}")
 
 
+@pytest.mark.processes
 def test_a_live_screen_shows_its_keys_and_the_colors_of_an_output(shell: Shell) -> None:
     shell.ok("job", "add", "a", "--shell", "true")
     output = "\x1b]0;title\x07\x1b[2J10 %\r\x1b[31mred\x1b[K\nstill\x1b(B\x1b[m \x1b[8m[/plain]\x07\x9b\n"

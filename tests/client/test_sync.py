@@ -79,6 +79,7 @@ raise SystemExit(sys.argv[2])
 """
 
 
+@pytest.mark.processes
 def test_a_program_that_exits_releases_its_locks(url: str) -> None:
     with SyncClient(url) as client:
         program = [sys.executable, "-W", "error", "-c", ENDS, url, "its exit message"]
@@ -313,6 +314,7 @@ def test_threads_that_wait_get_an_error_when_the_client_is_closed(url: str) -> N
         assert (len(errors), all("closed" in each for each in errors)) == (4, True)
 
 
+@pytest.mark.processes
 def test_a_client_cannot_be_used_after_a_fork(url: str) -> None:
     with SyncClient(url) as client:
         client.status()

@@ -102,7 +102,7 @@ def test_random_commands_keep_the_invariants_and_all_work_starts(seed):
     assert first_problem(seed) == ""
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", [*range(3), *(pytest.param(n, marks=pytest.mark.exhaustive) for n in range(3, 30))])
 def test_a_snapshot_with_live_work_goes_on_with_other_workers(seed):
     dice, old = Random(seed), with_workers("p", "q", "r", runs_max=1)
     for _ in range(100):

@@ -33,6 +33,7 @@ def test_there_is_no_command_for_a_system_crontab_whose_original_is_unknown() ->
     assert disabling_command(PurePath("/root/system"), kind, user="", lines=[1], all_lines=True) == ""
 
 
+@pytest.mark.processes
 def test_only_imported_lines_are_commented_out(tmp_path: Path) -> None:
     path = tmp_path / "php"
     path.write_text("A=b\n@daily x\n@reboot y\n@daily z\n")

@@ -163,6 +163,7 @@ def test_recovery_with_a_wrong_name_changes_nothing(survivor: Path, given: tuple
     assert content(survivor) == before
 
 
+@pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to change the owner of files")
 def test_a_recovery_by_root_leaves_all_files_to_the_user_of_the_node(survivor: Path) -> None:
     for path in (survivor, *survivor.rglob("*")):

@@ -30,6 +30,7 @@ raise SystemExit(asyncio.run(main()))
 """
 
 
+@pytest.mark.processes
 def test_signals_during_the_end_do_not_change_the_exit_code() -> None:
     with subprocess.Popen([sys.executable, "-c", PROGRAM], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None

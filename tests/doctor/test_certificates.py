@@ -35,6 +35,7 @@ def test_a_short_lived_certificate_may_have_few_days_left(tmp_path: Path) -> Non
     assert list(certificate_findings("node a", certificates, end_ms - MS_PER_DAY))
 
 
+@pytest.mark.processes
 def test_a_refused_certificate_and_unusable_new_files_are_reported(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     certificates = authority.certificates("a", "a")

@@ -189,6 +189,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("ending", "status"), [("sys.exit(3)", 3), ("return", 0), ("raise ValueError", 1)])
 def test_a_forked_child_of_a_job_ends_with_the_job_and_is_no_copy_of_the_application(ending, status):
     command = [sys.executable, "-c", FORKS.format(ending=ending)]
@@ -364,6 +365,7 @@ async def test_secrets_are_masked_in_the_output(host, monkeypatch):
     assert (await host.result(key)).output_tail == host.output(key) == "***\n"
 
 
+@pytest.mark.processes
 async def test_commands_get_the_environment_of_the_newest_process(host):
     await host.start_guardian()
     await host.attach(environment={"TZ": "Asia/Tokyo", "KEY": "of-the-deployment"})
@@ -372,6 +374,7 @@ async def test_commands_get_the_environment_of_the_newest_process(host):
     assert result.output_tail == "Asia/Tokyo of-the-deployment\n"
 
 
+@pytest.mark.processes
 async def test_a_failure_in_a_process_of_its_own_is_logged_once_with_its_traceback(host, caplog):
     await host.start_guardian()
     await host.attach()
@@ -383,6 +386,7 @@ async def test_a_failure_in_a_process_of_its_own_is_logged_once_with_its_traceba
     assert record.getMessage().endswith("ValueError: no price")
 
 
+@pytest.mark.processes
 async def test_class_processes_start_on_demand_like_the_newest_process(host, monkeypatch, tmp_path):
     await host.start_guardian()
     monkeypatch.setattr(application, "SPARE_S", 1.5)
@@ -401,6 +405,7 @@ async def test_class_processes_start_on_demand_like_the_newest_process(host, mon
     assert len(host.spares) == 1
 
 
+@pytest.mark.processes
 async def test_without_in_process_only_jobs_that_ask_for_it_run_in_the_application(host, capsys):
     await host.start_guardian()
     process = await host.attach(("tests.execution.test_job_classes", "this"), in_process=False)
@@ -466,6 +471,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.processes
 def test_the_runner_needs_no_node_no_posix_and_no_configured_log():
     done = subprocess.run([sys.executable, "-c", WITHOUT_POSIX], capture_output=True, text=True, check=False)
     assert done.stdout == "ZeroDivisionError: division by zero []\n", done.stderr

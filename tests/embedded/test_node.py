@@ -131,6 +131,7 @@ async def test_an_unusable_folder_is_an_error_at_the_start(tmp_path: Path) -> No
             pass
 
 
+@pytest.mark.processes
 def test_an_attached_process_imports_neither_aiohttp_nor_the_node() -> None:
     program = """
 import sys, peercron, peercron.embedded.attachment, peercron.embedded.in_process_jobs

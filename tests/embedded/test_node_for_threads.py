@@ -167,6 +167,7 @@ def test_the_workers_of_uwsgi_attach_and_keep_the_hook_of_the_application(monkey
     assert called == ["own hook", "own hook"]
 
 
+@pytest.mark.processes
 def test_the_node_can_use_threads_while_the_program_ends() -> None:
     """A node needs threads to stop. So it must stop before Python forbids new threads."""
     program = """

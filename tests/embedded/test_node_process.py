@@ -36,6 +36,7 @@ def script(tmp_path, monkeypatch):
         child.wait()
 
 
+@pytest.mark.processes
 def test_one_of_32_starters_starts_a_node_which_inherits_the_lock(script, tmp_path) -> None:
     script("exec sleep 60")
     starters = [NodeStarter(tmp_path / "data", spec()) for _ in range(32)]
@@ -49,6 +50,7 @@ def test_one_of_32_starters_starts_a_node_which_inherits_the_lock(script, tmp_pa
     assert node_socket.connect(tmp_path / "data") is None
 
 
+@pytest.mark.processes
 def test_a_node_inherits_neither_sockets_nor_pipes_nor_the_unit_of_its_application(
     script, tmp_path, monkeypatch
 ) -> None:
@@ -73,6 +75,7 @@ def test_a_node_inherits_neither_sockets_nor_pipes_nor_the_unit_of_its_applicati
     assert os.getsid(pid) == pid
 
 
+@pytest.mark.processes
 def test_a_failing_node_is_reported_once_and_restarted_after_growing_pauses(
     script, tmp_path, monkeypatch, caplog
 ) -> None:

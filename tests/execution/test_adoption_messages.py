@@ -10,12 +10,16 @@ import json
 import os
 import socket
 
+import pytest
+
 from peercron.core.model.runs import AttemptState
 from peercron.execution.guardian_folders import socket_address
 from peercron.execution.leftover_processes import claim_guardian_lock
 from tests.execution.conftest import Harness, is_dead
 from tests.execution.test_old_guardians import Restarts
 from tests.polling import until
+
+pytestmark = pytest.mark.processes
 
 KEY, RUN = "1-uid%2F1", ("uid/1", 1)
 ATTEMPT = {"run_id": "uid/1", "token": 1, "attempt": 1, "job_key": "default/job", "slot_ms": 0}

@@ -18,6 +18,8 @@ from peercron.execution.interfaces import Until
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until
 
+pytestmark = pytest.mark.processes
+
 OWN_OOM_SCORE = Path("/proc/self/oom_score_adj").read_text()
 
 

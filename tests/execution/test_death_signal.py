@@ -21,6 +21,7 @@ def start_sleep() -> int:
     return Spawner(()).spawn("/bin/sleep", ["sleep", "60"], {}, (0, 1, 2))
 
 
+@pytest.mark.processes
 def test_this_kernel_supports_death_signals() -> None:
     # Check this in a new process with one thread. The process of the tests has several threads, and any of them may get
     # the signal.

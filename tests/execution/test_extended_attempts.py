@@ -16,6 +16,8 @@ from peercron.execution import reasons
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until
 
+pytestmark = pytest.mark.processes
+
 
 async def test_the_lease_ends_an_extended_command_later_and_a_value_is_never_lowered(node: Harness) -> None:
     plain, extended = node.launch("echo $$ > a; exec sleep 60"), node.launch("echo $$ > b; exec sleep 60")

@@ -29,6 +29,7 @@ from tests.execution.guardian.guardian_in_manual_time import launch
 EARLIER = '{"extract":{"rows":5}}'
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("shell", "result"),
     [
@@ -42,12 +43,14 @@ async def test_a_command_leaves_values_for_later_steps(node: Harness, shell: str
     assert (json.loads(ended.result), ended.reason) == (result, "")
 
 
+@pytest.mark.processes
 async def test_a_command_that_leaves_nothing_has_no_result(node: Harness) -> None:
     assert (await node.run("true", results="{}")).result == ""
     alone = await node.run("echo ${PEERCRON_RESULT-none}")
     assert (alone.output_tail, alone.result) == ("none\n", "")
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("shell", "problem"),
     [
@@ -65,11 +68,13 @@ async def test_a_bad_result_is_dropped_and_the_run_says_why(node: Harness, shell
     assert ended.reason.startswith("result dropped: ") or not problem
 
 
+@pytest.mark.processes
 async def test_a_failed_attempt_leaves_no_result(node: Harness) -> None:
     ended = await node.run("echo rows=5 > $PEERCRON_RESULT; exit 1", results="{}")
     assert (ended.result, ended.reason) == ("", "exit code 1")
 
 
+@pytest.mark.root
 @pytest.mark.skipif(os.getuid() != 0, reason="only root can run a command as another user")
 async def test_the_result_files_belong_to_the_user_of_the_job_and_are_removed(node: Harness) -> None:
     task = CommandTask(shell="cat $PEERCRON_RESULTS >> $PEERCRON_RESULT; echo $PEERCRON_RESULT", user="nobody")
@@ -84,6 +89,7 @@ def left_folders(node: Harness) -> list[Path]:
     return list(Path(PARENT).glob(f"{_prefix(str(node.data_dir / 'output'))}*"))
 
 
+@pytest.mark.processes
 async def test_the_use_of_processor_and_memory_is_measured(node: Harness) -> None:
     busy = "sum(range(6_000_000)); b = bytearray(60_000_000)"
     ended = await node.run(f"python3 -c '{busy}' & wait")
@@ -215,6 +221,7 @@ def test_only_commands_of_a_flow_get_files(fields: dict[str, object]) -> None:
     assert (step.variables, step.take()) == ({}, ("", ""))
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("code", "before"), [(0, ""), (3, "exit code 3; ")])
 async def test_the_reason_of_a_step_tells_about_missing_results(node: Harness, code: int, before: str) -> None:
     ended = await node.run(f"exit {code}", results="{}", env={"PEERCRON_RESULTS_MISSING": "it was too long"})

@@ -134,6 +134,7 @@ def test_a_guardian_that_does_not_get_ready_in_time_is_killed(monkeypatch: pytes
     assert started[0].was_reaped
 
 
+@pytest.mark.processes
 def test_a_guardian_has_a_session_of_its_own_and_nothing_of_the_user_s_python(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

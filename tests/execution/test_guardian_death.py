@@ -29,6 +29,8 @@ from peercron.execution.shepherd.guardian_context import GuardianContext
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until
 
+pytestmark = pytest.mark.processes
+
 TREE = "(trap '' TERM; env -i setsid sh -c 'echo $$ > away; while :; do sleep 0.05; done' &); echo $$ > me; sleep 60"
 
 

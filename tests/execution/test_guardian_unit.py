@@ -102,6 +102,7 @@ def activate(listener: socket.socket) -> tuple[subprocess.Popen[bytes], socket.s
     return subprocess.Popen(command, stdin=connection.fileno(), env={}, cwd=ROOT), connection
 
 
+@pytest.mark.processes
 async def test_a_guardian_in_its_own_unit_has_the_node_s_variables_and_ends_on_sigterm(tmp_path, monkeypatch) -> None:
     (credentials := tmp_path / "credentials").mkdir()
     (credentials / "db").write_text("pass\n")

@@ -58,6 +58,7 @@ def test_a_stat_line_is_parsed(line: bytes, process: Process | None) -> None:
     assert host_processes._parse_stat(7, line) == process
 
 
+@pytest.mark.processes
 def test_a_process_is_found_with_its_parent_and_start(sleeper: subprocess.Popen[bytes]) -> None:
     open_files = os.listdir("/proc/self/fd")
     found = find_process(sleeper.pid)
@@ -73,6 +74,7 @@ def test_a_process_is_found_with_its_parent_and_start(sleeper: subprocess.Popen[
     assert os.listdir("/proc/self/fd") == open_files
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("listed", [True, False], ids=["by children files", "by the whole table"])
 async def test_all_descendants_are_found(monkeypatch: pytest.MonkeyPatch, listed: bool) -> None:
     assert host_processes._HAS_CHILDREN_FILES, "/proc lists no children here, so the faster search is untested"
@@ -122,6 +124,7 @@ def test_a_cycle_in_the_process_table_causes_no_endless_loop() -> None:
     assert {process.pid for process in descendants_in(rows, 1)} == {1, 2, 3}
 
 
+@pytest.mark.processes
 def test_a_signal_does_not_reach_a_process_that_reuses_the_pid(sleeper: subprocess.Popen[bytes]) -> None:
     found = find_process(sleeper.pid)
     assert found is not None
@@ -135,6 +138,7 @@ def test_a_signal_does_not_reach_a_process_that_reuses_the_pid(sleeper: subproce
     assert not send_signal(found, signal.SIGKILL)
 
 
+@pytest.mark.processes
 def test_a_python_without_pidfd_functions_still_signals_through_a_pidfd(
     sleeper: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -150,6 +154,7 @@ def test_a_python_without_pidfd_functions_still_signals_through_a_pidfd(
         assert not send_signal(found, signal.SIGTERM)
 
 
+@pytest.mark.processes
 def test_without_pidfds_a_signal_does_not_reach_a_process_that_reuses_the_pid(
     sleeper: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -164,6 +169,7 @@ def test_without_pidfds_a_signal_does_not_reach_a_process_that_reuses_the_pid(
     assert sleeper.wait() == -signal.SIGKILL
 
 
+@pytest.mark.processes
 def test_a_process_that_may_not_be_signalled_or_has_exited_gets_no_signal(
     sleeper: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -181,6 +187,7 @@ def test_a_process_that_may_not_be_signalled_or_has_exited_gets_no_signal(
     assert sleeper.poll() is None
 
 
+@pytest.mark.processes
 def test_a_selector_wakes_when_a_child_exits() -> None:
     handler = signal.getsignal(signal.SIGCHLD)
     exits = host_processes.child_exit_pipe()

@@ -18,6 +18,8 @@ from tests.execution.conftest import Harness, is_dead
 from tests.execution.test_node_death import HEART, SLACK_S, NodeProcess
 from tests.polling import until
 
+pytestmark = pytest.mark.processes
+
 IGNORES_TERM = "trap '' TERM; while :; do sleep 0.05; done"
 NO_REPORT = "the result is incomplete: the process that supervised the attempt hangs, probably on the disk"
 

@@ -23,6 +23,8 @@ from peercron.execution.supervisor import Supervisor
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until
 
+pytestmark = pytest.mark.processes
+
 MODULE = "tests.execution.job_classes"
 
 

@@ -13,6 +13,8 @@ from peercron.core.model.task_kinds import CommandTask, HttpTask, Task
 from tests.execution.conftest import Harness
 from tests.polling import until
 
+pytestmark = pytest.mark.processes
+
 QUICK = CommandTask(shell="echo ran")
 #: There is no server at this port. The tests only check when the call is made.
 CALL = HttpTask("GET", "http://127.0.0.1:9/")

@@ -15,6 +15,8 @@ from peercron.execution.host_processes import Process
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until
 
+pytestmark = pytest.mark.processes
+
 PYTHON = sys.executable
 
 #: Ways to leave a process tree. Each writes the pid of the escaped process to `away`; the command then sleeps.

@@ -21,6 +21,8 @@ from peercron.execution.lease import Lease
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from tests.execution.conftest import Harness, is_dead, until
 
+pytestmark = pytest.mark.processes
+
 #: Prints what a command inherits.
 INHERITED = (
     "ulimit -a; umask; pwd; env | grep -v PEERCRON | sort; ls /proc/self/fd; readlink /proc/self/fd/0;"

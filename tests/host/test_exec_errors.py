@@ -11,6 +11,8 @@ import pytest
 
 from peercron.host.exec_errors import explain_exec_error, explain_shell_failure
 
+pytestmark = pytest.mark.processes
+
 
 def elf(loader: bytes) -> bytes:
     """Return the headers of an ELF program that names this dynamic loader."""

@@ -10,6 +10,8 @@ import pytest
 
 from peercron.host.parent_process import VARIABLE, WAIT_VARIABLE
 
+pytestmark = pytest.mark.processes
+
 CHILD = """
 import os, time
 from peercron.host.parent_process import end_with_parent

@@ -40,6 +40,7 @@ async def set_command(site: Site, shell: str) -> None:
     assert answer.status == 200, answer.text
 
 
+@pytest.mark.processes
 async def test_problems_at_the_same_time_are_sent_in_one_message(site: Site, tmp_path: Path) -> None:
     await set_command(site, f'echo "$PEERCRON_ALERT_TITLE" >> {tmp_path}/sent')
     sender = AlertSender(site.node, site.clock, Outbox(site.session, MailSettings("", "")))
@@ -60,6 +61,7 @@ async def test_problems_at_the_same_time_are_sent_in_one_message(site: Site, tmp
     assert site.node.state.notices == {}
 
 
+@pytest.mark.processes
 async def test_a_job_that_fails_each_minute_for_a_day_causes_three_messages(site: Site, tmp_path: Path) -> None:
     await set_command(site, f'echo "$PEERCRON_ALERT_TITLE" >> {tmp_path}/sent')
     await site.put_job("backup", every="1m", notify={"to": ["ops"], "remind": "20h"})
@@ -83,6 +85,7 @@ async def test_a_job_that_fails_each_minute_for_a_day_causes_three_messages(site
     ]
 
 
+@pytest.mark.processes
 async def test_a_message_that_was_not_sent_is_tried_again_and_the_doctor_names_the_channel(site: Site) -> None:
     await set_command(site, "echo no route; exit 1")
     sender = AlertSender(site.node, site.clock, Outbox(site.session, MailSettings("", "")))
@@ -102,6 +105,7 @@ async def test_a_message_that_was_not_sent_is_tried_again_and_the_doctor_names_t
     assert (await site.get("/v1/channels")).json["channels"][0]["error"] == ""
 
 
+@pytest.mark.processes
 async def test_a_message_is_tried_each_five_minutes_for_a_day_and_then_dropped(site: Site, tmp_path: Path) -> None:
     await set_command(site, f"echo >> {tmp_path}/tries; exit 1")
     await fail(site, "a")
@@ -178,6 +182,7 @@ async def test_only_the_leader_sends(site: Site) -> None:
     assert AlertSender(site.node, site.clock, Outbox(site.session, MailSettings("", ""))).send_due() == []
 
 
+@pytest.mark.processes
 async def test_a_test_message_reports_the_answer_of_the_receiver(site: Site) -> None:
     await set_command(site, "echo 550 no; exit 1")
     answer = (await site.ask("POST", "/v1/channels/ops:test")).json
@@ -219,6 +224,7 @@ async def test_a_channel_that_a_job_uses_cannot_be_deleted(site: Site) -> None:
     assert (await site.ask("PUT", "/v1/alerts/cluster", {"channels": "ops"})).status == 422
 
 
+@pytest.mark.processes
 async def test_a_digest_without_a_report_is_sent_later(
     site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -277,6 +283,7 @@ async def test_after_a_429_the_sender_waits_as_asked_and_repeats_nothing(
     assert site.node.state.notices == {}
 
 
+@pytest.mark.processes
 async def test_the_error_of_a_run_that_the_state_has_dropped_comes_from_the_history(site: Site, tmp_path: Path) -> None:
     await set_command(site, f"cat > {tmp_path}/sent")
     await fail(site, "a")

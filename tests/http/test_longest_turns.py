@@ -36,6 +36,8 @@ from tests.core.fleet import add_fleet, end_patch, lose, start_patch
 from tests.http.conftest import NOW_MS, Site
 from tests.http.large_state import Size, add_live_runs, fill
 
+pytestmark = pytest.mark.processes
+
 TURN_MS_MAX = 100
 #: These requests can exceed the limit at the full size. One atomic command creates or deletes about 20,000 jobs. The
 #: longest step of a restore is near the limit.

@@ -85,6 +85,7 @@ def test_examples_match_their_schemas() -> None:
     assert found
 
 
+@pytest.mark.processes
 def test_the_server_starts_without_importing_the_description() -> None:
     """Importing and building the description would delay the start of a node."""
     program = "import sys, peercron.http.app; print([m for m in sys.modules if '.http.openapi' in m])"

@@ -119,6 +119,7 @@ async def test_the_output_of_a_run_that_only_the_history_knows_is_read_from_any_
     assert (await third.get(f"{log}?attempt=2")).status == 404
 
 
+@pytest.mark.processes
 async def test_the_output_of_a_job_is_mailed_once_as_cron_does(
     start_site: StartSite, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -206,6 +206,7 @@ async def use() -> None:
 """
 
 
+@pytest.mark.lint
 @pytest.mark.timeout(600)
 def test_mypy_finds_the_wrong_lines_and_no_others(tmp_path):
     (tmp_path / "use.py").write_text(TYPED)

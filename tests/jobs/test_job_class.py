@@ -267,6 +267,7 @@ async def test_a_plain_function_that_raises_stop_iteration_fails() -> None:
         await perform(Empty, context(FakeCluster()))
 
 
+@pytest.mark.processes
 def test_importing_peercron_imports_no_heavy_module() -> None:
     program = "import peercron, sys; print(sorted({m.partition('.')[0] for m in sys.modules} & {'asyncio', 'aiohttp'}))"
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)

@@ -9,6 +9,8 @@ import pytest
 
 from tests.portable.programs import WARNING, run, started, write
 
+pytestmark = pytest.mark.processes
+
 JOBS = """
 import asyncio, os
 import peercron

@@ -4,6 +4,8 @@ import pytest
 
 from tests.portable.programs import WARNING, examples, run, started, write
 
+pytestmark = pytest.mark.processes
+
 both_systems = pytest.mark.parametrize("platform", ["darwin", "win32"])
 
 #: Runs each job that the program has declared, because most schedules of the examples are hours away.

@@ -56,6 +56,7 @@ async def test_a_missing_pid_file_fails(tmp_path: Path) -> None:
     assert "No such file" in detail
 
 
+@pytest.mark.processes
 async def test_a_zombie_does_not_count_as_a_process(tmp_path: Path) -> None:
     child = os.fork()
     if child == 0:
@@ -68,6 +69,7 @@ async def test_a_zombie_does_not_count_as_a_process(tmp_path: Path) -> None:
     assert not well
 
 
+@pytest.mark.processes
 async def test_a_process_is_found_by_its_name(tmp_path: Path) -> None:
     """The probe finds the process even if the kernel has truncated its name."""
     name = f"pc{os.getpid()}-long-name"
@@ -89,6 +91,7 @@ async def test_a_process_is_found_by_its_name(tmp_path: Path) -> None:
     assert await look(ProcessProbe(name=name)) == Result(False, f"no process has the name {name}")
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("script", "result"),
     [
@@ -102,10 +105,12 @@ async def test_a_command_is_judged_by_its_exit_code(script: str, result: Result)
     assert await look(CommandProbe(("/bin/sh", "-c", script))) == result
 
 
+@pytest.mark.processes
 async def test_a_missing_command_fails() -> None:
     assert not (await look(CommandProbe(("/no/such/program",)))).well
 
 
+@pytest.mark.processes
 async def test_a_command_that_takes_too_long_is_killed_with_its_children(tmp_path: Path) -> None:
     pid_file = tmp_path / "child"
     script = f"sleep 600 & echo $! > {pid_file}; wait"
@@ -114,6 +119,7 @@ async def test_a_command_that_takes_too_long_is_killed_with_its_children(tmp_pat
     await until(lambda: not _pid_file(str(pid_file)).well)
 
 
+@pytest.mark.processes
 async def test_a_command_that_the_node_may_not_kill_has_not_answered(monkeypatch: pytest.MonkeyPatch) -> None:
     """Killing a command like `sudo`, which runs as another user, fails. The error must not hide the timeout."""
     kill = os.killpg
@@ -136,6 +142,7 @@ async def test_a_probe_that_is_cancelled_at_its_start_leaves_no_file_open() -> N
     assert os.listdir("/proc/self/fd") == before
 
 
+@pytest.mark.processes
 async def test_a_child_that_keeps_the_output_open_does_not_delay_the_result(tmp_path: Path) -> None:
     pid_file = tmp_path / "child"
     result = await look(CommandProbe(("/bin/sh", "-c", f"sleep 600 & echo $! > {pid_file}; echo done")))
@@ -143,11 +150,13 @@ async def test_a_child_that_keeps_the_output_open_does_not_delay_the_result(tmp_
     assert result == Result(True, "exit code 0: done")
 
 
+@pytest.mark.processes
 async def test_a_command_does_not_get_the_settings_of_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PEERCRON_SECRET_FILE", "/etc/secret")
     assert await look(CommandProbe(("/bin/sh", "-c", "env | grep -c PEERCRON"))) == Result(False, "exit code 1: 0")
 
 
+@pytest.mark.processes
 async def test_a_large_output_does_not_block_the_command() -> None:
     script = f'{sys.executable} -c \'print("x" * 10**6); print("last")\''
     assert await look(CommandProbe(("/bin/sh", "-c", script))) == Result(True, "exit code 0: last")
@@ -230,6 +239,7 @@ async def test_a_server_that_never_answers_times_out() -> None:
     server.close()
 
 
+@pytest.mark.processes
 async def test_a_command_gets_the_limit_of_open_files_with_which_the_node_was_started(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -92,6 +92,7 @@ def test_each_broken_rule_is_noticed(name: str, monkeypatch: pytest.MonkeyPatch)
     assert {kind for kind, _ in found.violations} <= SEEN
 
 
+@pytest.mark.processes
 def test_a_seed_gives_the_same_history_in_every_process() -> None:
     program = f"from tests.sim.consensus_run import run; print(run(11, {EVERYTHING!r}, 5, 8.0).trace)"
     # The other process must have another hash seed than this one.

@@ -12,6 +12,8 @@ import pytest
 
 from tests.style.project_tools import ROOT
 
+pytestmark = pytest.mark.lint
+
 #: Minimum percentage of covered lines and branches in each file.
 MINIMUM_PERCENT = 93
 PURE = ("core", "jobspec", "wire")

@@ -8,7 +8,11 @@ import sys
 from collections.abc import Iterable
 from pathlib import Path
 
+import pytest
+
 from tests.style.project_tools import ROOT
+
+pytestmark = pytest.mark.lint
 
 LAYERS = "packages import only lower layers"
 OPENAPI = "the OpenAPI description is imported on request only"

@@ -6,6 +6,8 @@ import pytest
 
 from tests.style.project_tools import run
 
+pytestmark = pytest.mark.lint
+
 
 @pytest.mark.timeout(300)
 def test_mypy_finds_no_error() -> None:

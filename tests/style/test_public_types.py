@@ -14,6 +14,8 @@ from mypy.nodes import MypyFile, SymbolTableNode, TypeInfo
 
 from tests.style.project_tools import ROOT
 
+pytestmark = pytest.mark.lint
+
 PUBLIC: Final = (
     "peercron",
     "peercron.errors",

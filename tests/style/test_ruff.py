@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.style.project_tools import run
+
+pytestmark = pytest.mark.lint
 
 BANNED_IN_THE_CORE = """\
 import random

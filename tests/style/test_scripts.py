@@ -13,6 +13,8 @@ import yaml
 
 from tests.style.project_tools import ROOT
 
+pytestmark = pytest.mark.lint
+
 WORKFLOWS = sorted((ROOT / ".github" / "workflows").glob("*.yml"))
 SCRIPTS = sorted(
     path

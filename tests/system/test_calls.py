@@ -12,7 +12,7 @@ from tests.system import called_jobs as jobs
 from tests.system.applications import ROOT
 from tests.system.processes import cluster_in
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.xdist_group("nodes")]
+pytestmark = pytest.mark.timeout(300)
 WAIT = "2m"
 
 

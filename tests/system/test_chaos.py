@@ -10,6 +10,7 @@ from tests.system.chaos import Chaos
 from tests.system.netns import unavailable_reason
 
 pytestmark = [
+    pytest.mark.root,
     pytest.mark.skipif(bool(unavailable_reason()), reason=unavailable_reason()),
     pytest.mark.timeout(240),
 ]

@@ -11,6 +11,7 @@ from tests.system.processes import cluster_in, wait_for
 from tests.system.soak import recorder_command, soak
 
 
+@pytest.mark.default
 def test_a_job_runs_and_its_ledger_is_complete(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         cluster.add_job({"name": "hello", "every": "500ms", "command": recorder_command(tmp_path, 0.05)})
@@ -22,6 +23,7 @@ def test_a_job_runs_and_its_ledger_is_complete(tmp_path: Path) -> None:
     assert len({row["token"] for row in rows}) == len(rows)
 
 
+@pytest.mark.default
 def test_runs_are_spread_over_all_nodes(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         for i in range(6):
@@ -33,6 +35,7 @@ def test_runs_are_spread_over_all_nodes(tmp_path: Path) -> None:
         wait_for(lambda: nodes_used() >= {"n1", "n2", "n3"}, "a run on every node")
 
 
+@pytest.mark.default
 def test_killing_the_leader_under_load_loses_no_acknowledged_write(tmp_path: Path) -> None:
     with cluster_in(tmp_path) as cluster:
         leader = cluster.leader()

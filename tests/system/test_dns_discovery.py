@@ -6,12 +6,8 @@ import shutil
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from benchmarks.support.cluster import free_peers
 from tests.system.processes import PEERCRON, Node, wait_for
-
-pytestmark = pytest.mark.xdist_group("nodes")
 
 
 class Deployment:

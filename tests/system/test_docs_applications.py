@@ -45,7 +45,7 @@ def meet(number: int):
     while len(list(HERE.glob("*.met"))) < 4:
         time.sleep(0.05)
 """
-pytestmark = [pytest.mark.timeout(300), pytest.mark.xdist_group("nodes")]
+pytestmark = pytest.mark.timeout(300)
 
 
 class Application:

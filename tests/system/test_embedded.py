@@ -17,7 +17,7 @@ from peercron.client import Connection
 from peercron.client.node_directory import read_record
 from tests.system.applications import PATIENCE_S, ROOT, App, free_addresses, until
 
-pytestmark = [pytest.mark.xdist_group("nodes"), pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 STOP_S = 40.0
 BIN = Path(sys.executable).parent
 WSGI = "tests.system.embedded_wsgi"

@@ -23,7 +23,7 @@ from peercron.net.address import beside
 from peercron.node.membership import rejoin
 from tests.system.applications import ROOT, App, free_addresses, until
 
-pytestmark = [pytest.mark.xdist_group("nodes"), pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 
 def test_the_mark_of_an_ended_membership_has_one_name() -> None:

@@ -17,7 +17,7 @@ from tests.system.lock_holder_program import RESOURCE, TTL, write
 from tests.system.postgres import database, missing
 from tests.system.processes import cluster_in
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.root, pytest.mark.timeout(120)]
 
 
 def test_a_holder_that_was_stopped_past_its_lease_cannot_write(tmp_path: Path) -> None:

@@ -46,6 +46,7 @@ def assert_reports_full_disk(node: Node) -> None:
     assert "Traceback" not in node.log_text()
 
 
+@pytest.mark.root
 def test_the_cluster_continues_when_the_leader_s_disk_is_full(disks: Path) -> None:
     cluster = Cluster(disks)
     try:
@@ -64,6 +65,7 @@ def test_the_cluster_continues_when_the_leader_s_disk_is_full(disks: Path) -> No
         cluster.close()
 
 
+@pytest.mark.root
 def test_nothing_is_lost_when_all_disks_are_full(disks: Path) -> None:
     cluster = Cluster(disks)
     try:

@@ -120,6 +120,7 @@ def test_a_long_run_outlives_an_outage(tmp_path: Path, whom: str, end) -> None:
         run.finish()
 
 
+@pytest.mark.root
 def test_a_long_run_outlives_a_partition(tmp_path: Path) -> None:
     if reason := unavailable_reason():
         pytest.skip(reason)

@@ -24,6 +24,7 @@ from tests.system.netns import (
 from tests.system.processes import wait_for
 
 pytestmark = [
+    pytest.mark.root,
     pytest.mark.skipif(bool(unavailable_reason()), reason=unavailable_reason()),
 ]
 

@@ -20,7 +20,10 @@ from tests.http.conftest import site, start_site  # noqa: F401 - fixtures
 from tests.polling import until
 from tests.reserved_ports import free_port
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to open sockets as another user")
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root to open sockets as another user"),
+]
 NOBODY = 65_534
 
 

@@ -23,7 +23,7 @@ from tests.system.processes import START_S, cluster_in, wait_for
 from tests.system.proxy_servers import NGINX, TINYPROXY, nginx, tinyproxy
 from tests.ui.browser import CHROMIUM, browser
 
-pytestmark = pytest.mark.xdist_group("nodes")
+pytestmark = pytest.mark.root
 needs_nginx = pytest.mark.skipif(NGINX is None, reason="no nginx (apt install nginx)")
 
 RECIPE, SIGN_IN = re.findall(

@@ -19,7 +19,11 @@ from tests.style.docs_pages import code_blocks
 from tests.system.netns import Host, Network, namespace_command, unavailable_reason
 from tests.system.processes import wait_for
 
-pytestmark = [pytest.mark.skipif(bool(unavailable_reason()), reason=unavailable_reason()), pytest.mark.timeout(90)]
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.skipif(bool(unavailable_reason()), reason=unavailable_reason()),
+    pytest.mark.timeout(90),
+]
 
 (SECTION,) = [block.text for block in code_blocks("README.md", "sh") if "--peers a:7400" in block.text]
 NAMES = "abc"

@@ -90,6 +90,7 @@ def deployment(tmp_path):
             print(*(f"--- {path.name}\n{path.read_text()}" for path in sorted(tmp_path.glob("*.log"))), sep="\n")
 
 
+@pytest.mark.root
 @pytest.mark.parametrize("size", [1, 3])
 def test_an_update_that_stops_the_old_replicas_when_the_new_ones_serve_keeps_a_delayed_call(deployment, size):
     old, new = range(size), range(size, 2 * size)
@@ -107,6 +108,7 @@ def test_an_update_that_stops_the_old_replicas_when_the_new_ones_serve_keeps_a_d
     assert [word for number in new for word in ("cluster_founded", "copied") if word in deployment.log(number)] == []
 
 
+@pytest.mark.root
 def test_the_last_replica_says_what_is_lost(deployment):
     deployment.start(0, "1", DELAY="1h")
     wait_for(lambda: deployment.count("queued"), "the call", 120)
@@ -116,6 +118,7 @@ def test_the_last_replica_says_what_is_lost(deployment):
     deployment.wait_for_log(1, "PEERCRON_BOOTSTRAP=0 forbids a new one")
 
 
+@pytest.mark.root
 @pytest.mark.parametrize("recover_after", [(), ("10s",)], ids=["by the command in the log", "by itself"])
 def test_a_cluster_of_two_is_recovered_after_one_is_killed_and_replaced(deployment, recover_after):
     deployment.start(0, "2", *recover_after, DELAY="15s")
@@ -136,6 +139,7 @@ def test_a_cluster_of_two_is_recovered_after_one_is_killed_and_replaced(deployme
     assert "cluster_founded" not in deployment.log(2)
 
 
+@pytest.mark.root
 def test_fresh_replicas_whose_cluster_dies_found_a_new_one_only_after_recover_after(deployment):
     for number in (0, 1):
         deployment.start(number, "2")

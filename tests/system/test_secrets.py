@@ -20,7 +20,7 @@ from tests.system import secret_printers
 from tests.system.processes import PEERCRON, cluster_in, wait_for
 from tests.system.test_alerts import with_uncompressed
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.xdist_group("nodes")]
+pytestmark = pytest.mark.timeout(300)
 
 LINE = "Zq7xKv9w'Jm3pRt5y/\"Hn8cWd2f"
 SECRET = f"{LINE}\nLb6gYs4u&Te1kPa0o"

@@ -131,6 +131,7 @@ def test_a_node_that_restarts_without_a_quorum_continues_with_its_slices(tmp_pat
         assert own <= recorded.keys()
 
 
+@pytest.mark.root
 @pytest.mark.skipif(bool(unavailable_reason()), reason=unavailable_reason())
 def test_no_slice_is_missed_or_run_twice_while_two_nodes_are_disconnected(tmp_path: Path) -> None:
     with Network(2) as network, cluster_in(tmp_path, size=2, network=network) as cluster:

@@ -17,7 +17,7 @@ NEEDS_NAMESPACES = pytest.mark.skipif(bool(unavailable_reason()), reason=unavail
 TAKEOVER_MAX_S = 5.0
 
 
-MARKS = {"cut off": [NEEDS_NAMESPACES]}
+MARKS = {"cut off": [pytest.mark.root, NEEDS_NAMESPACES]}
 
 
 @pytest.mark.parametrize("fault", [pytest.param(fault, marks=MARKS.get(fault, [])) for fault in FAULTS])
@@ -27,6 +27,7 @@ def test_two_nodes_and_a_witness_survive_the_loss_of_any_member(tmp_path: Path, 
     assert [str(outage) for outage in outages if outage.longest_s > TAKEOVER_MAX_S] == []
 
 
+@pytest.mark.root
 @NEEDS_NAMESPACES
 def test_two_sites_and_a_witness_survive_the_loss_of_either_site(tmp_path: Path) -> None:
     outages = list(lose_each_site(tmp_path))

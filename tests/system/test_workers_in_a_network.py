@@ -86,6 +86,7 @@ def hosts(tmp_path):
                 found.kill(name)
 
 
+@pytest.mark.root
 def test_three_commands_give_a_job_on_five_workers_that_survives_their_faults(hosts, tmp_path):
     create_token, start_worker, add_job = re.search(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)[1].splitlines()
     start_worker = re.sub(r"https://\S+", hosts.addresses, start_worker)

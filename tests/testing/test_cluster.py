@@ -354,6 +354,7 @@ def test_a_job_can_call_sys_exit(*, code: int | None, state: str, reason: str, i
         assert (outcome.state, outcome.reason) == (state, reason)
 
 
+@pytest.mark.processes
 def test_the_clock_waits_for_programs_and_servers() -> None:
     class Reader(Job):
         every = "1h"

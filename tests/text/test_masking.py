@@ -33,6 +33,7 @@ def test_a_secret_is_masked_as_python_quotes_it(encode):
     assert masked.translate(str.maketrans("", "", "'\"")) in ("before *** after", "before b*** after")
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("shell", ["sh", "bash"])
 @pytest.mark.parametrize("script", ['set -x; : "$S"', "export -p", "set", "echo $S", 'printf %q "$S" || echo "$S"'])
 def test_a_secret_is_masked_as_shells_quote_it(shell, script):

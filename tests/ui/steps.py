@@ -8,7 +8,7 @@ from tests.system.processes import Node
 from tests.ui.browser import CHROMIUM, Page
 
 IN_A_BROWSER = [
-    pytest.mark.xdist_group("nodes"),
+    pytest.mark.browser,
     pytest.mark.skipif(
         CHROMIUM is None, reason="no chromium: the dashboard is not tested in a browser (apt install chromium)"
     ),

@@ -6,16 +6,14 @@ import pytest
 
 from tests.system.processes import cluster_in
 from tests.ui import scene_jobs as jobs
-from tests.ui.browser import CHROMIUM, browser
+from tests.ui.browser import browser
 from tests.ui.inspection import layout_faults
 from tests.ui.scene import scene_in, sign_in
 from tests.ui.scene_past import TOKENS
 from tests.ui.scene_workers import NEWER_VERSION
+from tests.ui.steps import IN_A_BROWSER
 
-pytestmark = [
-    pytest.mark.xdist_group("nodes"),
-    pytest.mark.skipif(CHROMIUM is None, reason="no chromium (apt install chromium)"),
-]
+pytestmark = IN_A_BROWSER
 
 
 async def go(page, address):

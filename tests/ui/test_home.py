@@ -2,12 +2,14 @@
 
 import pytest
 
-from tests.ui.browser import CHROMIUM, browser
+from tests.ui.browser import browser
 from tests.ui.inspection import barriers, layout_faults
 from tests.ui.scene import scene_in
 from tests.ui.scene_jobs import BILLING, DISK_FULL, PSQL, REFUSED
+from tests.ui.steps import IN_A_BROWSER
 
-pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="needs Chromium")
+pytestmark = IN_A_BROWSER
+
 
 ERROR_LINES = "[...document.querySelectorAll('.error-line')].map((line) => line.textContent)"
 #: The error lines that can be read without scrolling.

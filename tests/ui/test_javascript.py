@@ -5,7 +5,10 @@ import pytest
 from peercron.http.routes.dashboard import without_comments
 from tests.ui import javascript
 
-pytestmark = pytest.mark.skipif(javascript.NPM is None, reason="no npm: the dashboard's scripts are not checked")
+pytestmark = [
+    pytest.mark.lint,
+    pytest.mark.skipif(javascript.NPM is None, reason="no npm: the dashboard's scripts are not checked"),
+]
 
 
 def test_the_scripts_are_formatted_and_the_linter_finds_nothing():

@@ -10,6 +10,9 @@ from tests.ui.browser import browser
 from tests.ui.inspection import barriers, layout_faults
 from tests.ui.scene import scene_in, sign_in
 from tests.ui.scene_past import TOKENS
+from tests.ui.steps import IN_A_BROWSER
+
+pytestmark = IN_A_BROWSER
 
 KEY = "billing/charge-cards"
 PATH = f"/v1/jobs/{quote(KEY, safe='')}"

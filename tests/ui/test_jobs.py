@@ -5,12 +5,14 @@ import tomllib
 
 import pytest
 
-from tests.ui.browser import CHROMIUM, browser
+from tests.ui.browser import browser
 from tests.ui.inspection import barriers, layout_faults
 from tests.ui.scene import scene_in
 from tests.ui.scene_jobs import PSQL
+from tests.ui.steps import IN_A_BROWSER
 
-pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="needs Chromium")
+pytestmark = IN_A_BROWSER
+
 
 NAMES = "[...document.querySelectorAll('tbody a.name')].map((link) => link.textContent)"
 OF_CRM = "document.querySelectorAll('tbody a.name[href*=\"/crm%2F\"]').length"

@@ -13,7 +13,7 @@ import peercron.http
 from peercron.core.terminal_text import shown_line
 from tests.ui.random_output import printable_characters, random_chunks, random_output
 
-pytestmark = pytest.mark.skipif(shutil.which("node") is None, reason="needs Node.js")
+pytestmark = [pytest.mark.browser, pytest.mark.skipif(shutil.which("node") is None, reason="needs Node.js")]
 
 PARSER = Path(peercron.http.__file__).parent / "ui" / "log" / "parser.js"
 SCRIPT = f"""

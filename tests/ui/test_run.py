@@ -7,14 +7,13 @@ from urllib.parse import quote
 import pytest
 
 from tests.system.processes import cluster_in, wait_for
-from tests.ui.browser import CHROMIUM, browser
+from tests.ui.browser import browser
 from tests.ui.inspection import FRAMES, barriers, layout_faults
 from tests.ui.random_output import printable_characters, random_chunks, random_output
+from tests.ui.steps import IN_A_BROWSER
 
-pytestmark = [
-    pytest.mark.xdist_group("nodes"),
-    pytest.mark.skipif(CHROMIUM is None, reason="no chromium: the dashboard is not tested in a browser"),
-]
+pytestmark = IN_A_BROWSER
+
 
 TEXTS = "[...document.querySelectorAll('.log [data-line] > span')].map((line) => line.textContent)"
 LONG = "seq -f 'order %g' 37; echo 'a NEEDLE'; seq -f 'order %g' 39 12000"

@@ -8,7 +8,7 @@ from tests.system.processes import entries
 from tests.ui import scene_jobs as jobs
 from tests.ui.scene import scene_in
 
-pytestmark = pytest.mark.xdist_group("nodes")
+pytestmark = pytest.mark.processes
 
 
 def test_three_members_open_the_past_and_the_workers_keep_their_attempts(tmp_path):

@@ -146,6 +146,7 @@ def last_reason(cluster: Reopened, job: str) -> str:
     return found
 
 
+@pytest.mark.processes
 def test_the_next_version_passes_these_tests() -> None:
     """Run the other tests of this file with `next_version`, a simulated next version of peercron."""
     program = (

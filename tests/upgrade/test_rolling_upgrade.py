@@ -22,6 +22,8 @@ from tests.upgrade.release_data import Fixture
 from tests.upgrade.releases import WITH_WHEEL, Release
 from tests.upgrade.with_token import cluster_with_token
 
+pytestmark = pytest.mark.processes
+
 NEXT = Path(__file__).with_name("next_version.py")
 THIS_LEVEL, NEXT_LEVEL = LEVEL, LEVEL + 1
 

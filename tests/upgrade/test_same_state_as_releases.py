@@ -40,6 +40,8 @@ from tests.core.worker_builders import GROUPS, digest_of, opening
 from tests.upgrade.invalid_commands import INVALID_COMMANDS
 from tests.upgrade.releases import WITH_WHEEL, Release
 
+pytestmark = pytest.mark.processes
+
 PROGRAM = Path(__file__).with_name("apply_in_release.py")
 RANDOM_STEPS, CLUSTER_STEPS = 400, 700
 

@@ -141,6 +141,7 @@ async def test_a_deferred_address_gets_its_mail_later_and_the_others_only_once(t
     await stage.worker.stop()
 
 
+@pytest.mark.processes
 def test_a_worker_imports_no_mail_code_until_it_needs_it():
     code = "import sys, peercron.daemon.run_worker; sys.exit('smtplib' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -13,6 +13,8 @@ from peercron.errors import NoLeader
 from peercron.jobspec.parse import read_job
 from tests.cli.conftest import Shell
 
+pytestmark = pytest.mark.processes
+
 
 def editor(folder: Path, *commands: str) -> str:
     """Create a fake editor, and return its path. Each start applies the next sed command to the edited file."""

@@ -185,6 +185,7 @@ def test_a_later_page_with_longer_names_repeats_the_titles(shell: Shell, monkeyp
     assert [line.split()[0] for line in lines] == ["NAME", "a", "b", "NAME", JOB, "-o"]
 
 
+@pytest.mark.processes
 def test_every_command_fits_with_150_jobs_and_workers(tmp_path):
     from tests.ui.scene import scene_in
 

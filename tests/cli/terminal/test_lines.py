@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import subprocess
 
+import pytest
+
 from peercron.cli.terminal.lines import wrap
 
 
+@pytest.mark.processes
 def test_a_shell_reads_a_wrapped_command_as_the_same_words():
     command = "peercron flow retry etl/extract --slot '2026-12-26 02:00' --from etl/load-warehouse"
     wrapped = [wrap(command, width) for width in range(26, 84)]

@@ -23,6 +23,7 @@ def declarations(decorator):
     return sum(path.read_text().count(f"\n@{decorator}(") for path in SOURCE.rglob("*.py"))
 
 
+@pytest.mark.processes
 def test_the_two_packages_load_every_command_and_every_function():
     found = in_new_process(
         "from peercron.core.commands import COMMANDS; print(len(COMMANDS));"
@@ -33,6 +34,7 @@ def test_the_two_packages_load_every_command_and_every_function():
     )
 
 
+@pytest.mark.processes
 def test_a_node_does_not_start_if_a_command_has_no_function():
     found = in_new_process(
         "from peercron.core.commands.declaration import Command, command\n"

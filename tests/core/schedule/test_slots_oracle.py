@@ -382,9 +382,10 @@ def misspelt(random: Random, expression: str) -> str:
 
 
 @pytest.mark.timeout(3_600)
-def test_a_hundred_thousand_slots_match_cronsim(capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize("cases", [200, pytest.param(100_000, marks=pytest.mark.exhaustive)])
+def test_slots_in_all_time_zones_match_cronsim(cases: int, capsys: pytest.CaptureFixture[str]) -> None:
     zones = sorted(name for name in zoneinfo.available_timezones() if name not in {"localtime", "Factory"})
     with capsys.disabled():
-        tally = compare(seed=1, cases=100_000, zones=[*zones, *ZONES * 10], report_every=10_000)
+        tally = compare(seed=1, cases=cases, zones=[*zones, *ZONES * 10], report_every=10_000)
     assert tally.wrong == []
-    assert tally.agreed["as cronsim"] > 50_000
+    assert tally.agreed["as cronsim"] > cases / 2

@@ -38,6 +38,7 @@ def _works_in(process: Process, folder: Path) -> bool:
         return False
 
 
+@pytest.mark.processes
 async def test_an_attempt_over_its_limit_is_ended_and_the_reason_has_the_count(node: Harness) -> None:
     result = await node.run(f"{BOMB}; b 7", processes_max=LIMIT)
     assert result.outcome is AttemptState.FAILED
@@ -46,6 +47,7 @@ async def test_an_attempt_over_its_limit_is_ended_and_the_reason_has_the_count(n
     assert left_processes(node) == []
 
 
+@pytest.mark.processes
 async def test_a_command_that_leaves_too_many_processes_behind_fails(node: Harness) -> None:
     """The command itself succeeds, but leaves processes behind that ignore TERM."""
     result = await node.run(f"trap '' TERM; {BOMB}; (b 7) & exit 0", processes_max=LIMIT)
@@ -54,6 +56,7 @@ async def test_a_command_that_leaves_too_many_processes_behind_fails(node: Harne
     assert left_processes(node) == []
 
 
+@pytest.mark.processes
 async def test_an_attempt_below_its_limit_is_not_ended(node: Harness) -> None:
     few = node.launch(f"n=0; while [ $n -lt {LIMIT - 4} ]; do sleep 0.6 & n=$((n+1)); done; wait", processes_max=LIMIT)
     many = node.launch(f"{BOMB}; b 7", processes_max=LIMIT)
@@ -61,6 +64,7 @@ async def test_an_attempt_below_its_limit_is_not_ended(node: Harness) -> None:
     assert (await node.result(few)).outcome is AttemptState.SUCCEEDED
 
 
+@pytest.mark.processes
 async def test_a_job_class_has_the_same_limit(tmp_path: Path) -> None:
     harness = JobClassHarness(tmp_path)
     await harness.supervisor.start()

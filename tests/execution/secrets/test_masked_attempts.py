@@ -44,6 +44,7 @@ def stored(node):
     return b"".join(path.read_bytes() for path in node.folder.rglob("*.log"))
 
 
+@pytest.mark.processes
 async def test_a_command_gets_its_secrets_and_prints_masks(node, secret, tmp_path):
     (tmp_path / ".env").write_text("A=from-the-file\nPORT=8080\nMODE=overridden\n")
     (tmp_path / "public").write_text("not a secret")
@@ -77,6 +78,7 @@ def test_no_part_of_a_secret_stays_where_a_long_output_is_cut(tmp_path, shift, m
     assert set(kept.replace(f"{output.dropped_bytes} bytes dropped", "")) <= set(".*\n end")
 
 
+@pytest.mark.processes
 async def test_an_http_job_sends_its_secrets_and_stores_masks(node, server, secret):
     server.reply(f"/hook/{SECRET}", status=401, reason=f"bad {SECRET}", text=f"no route /hook/{SECRET}")
     http = {"url": secret | {"prefix": f"{server.url}/hook/"}, "headers": {"X-Key": secret | {"prefix": "Bearer "}}}
@@ -88,6 +90,7 @@ async def test_an_http_job_sends_its_secrets_and_stores_masks(node, server, secr
     assert missing.reason == "http.headers.X-Key: the node has no variable NO_SUCH_KEY"
 
 
+@pytest.mark.processes
 async def test_a_secret_header_does_not_follow_a_redirect_to_another_server(node, server, other, secret):
     server.redirect("/a", 307, "/b")
     server.redirect("/b", 307, f"{other.url}/c")
@@ -96,6 +99,7 @@ async def test_a_secret_header_does_not_follow_a_redirect_to_another_server(node
     assert sent == [(SECRET, "1"), (SECRET, "1"), (None, "1")]
 
 
+@pytest.mark.processes
 async def test_a_secret_is_masked_before_a_reason_or_a_response_is_cut(node, server, secret):
     async def endless(request):
         response = web.StreamResponse()

@@ -48,6 +48,7 @@ def entry(name: str, source: SecretSource, value: str) -> EnvEntry:
     return EnvEntry(name=name, source=source, value=value)
 
 
+@pytest.mark.processes
 async def test_a_command_gets_only_the_documented_variables(node: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
     seen = environment(await node.run(CommandTask(argv=("/usr/bin/env",)), env={"PEERCRON_RUN_ID": "uid/1"}))
     user = pwd.getpwuid(os.getuid())
@@ -60,6 +61,7 @@ async def test_a_command_gets_only_the_documented_variables(node: Harness, monke
     assert (seen["SHELL"], seen["PEERCRON_RUN_ID"]) == ("/bin/sh", "uid/1")
 
 
+@pytest.mark.processes
 async def test_entries_are_read_from_their_sources(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "secret").write_text("geheim\n")
     (tmp_path / "token").write_text("t=1")
@@ -86,6 +88,7 @@ async def test_entries_are_read_from_their_sources(tmp_path: Path, monkeypatch: 
     assert seen["PEERCRON_RUN_ID"] == "uid/1", "a job cannot override the PEERCRON variables"
 
 
+@pytest.mark.processes
 async def test_a_command_starts_in_cwd_or_in_the_home_directory(node: Harness) -> None:
     home = str(Path(pwd.getpwuid(os.getuid()).pw_dir))
     assert (await node.run(CommandTask(argv=("pwd",)))).output_tail == f"{home}\n"
@@ -101,6 +104,7 @@ def in_background() -> Iterator[None]:
         signal.signal(number, handler)
 
 
+@pytest.mark.processes
 async def test_a_command_starts_with_the_default_signal_handling(in_background: None, node: Harness) -> None:
     """Python ignores PIPE, the guardian ignores TERM, and a shell ignores QUIT for background commands.
 
@@ -110,6 +114,7 @@ async def test_a_command_starts_with_the_default_signal_handling(in_background: 
     assert [int(line.split()[1], 16) for line in result.output_tail.splitlines()] == [0, 0]
 
 
+@pytest.mark.processes
 async def test_a_command_inherits_no_descriptor_of_the_guardian(node: Harness) -> None:
     result = await node.run(CommandTask(argv=("ls", "/proc/self/fd")))
     assert result.output_tail.split() == ["0", "1", "2", "3"], "three streams, and the directory that ls reads"
@@ -182,6 +187,7 @@ FAILURES: dict[str, tuple[CommandTask, int, str]] = {
 }
 
 
+@pytest.mark.processes
 async def test_a_command_that_cannot_start_fails_with_a_reason(node: Harness) -> None:
     for name, mode, text in SCRIPTS:
         (node.folder / name).write_bytes(text)
@@ -196,6 +202,7 @@ async def test_a_command_that_cannot_start_fails_with_a_reason(node: Harness) ->
         assert (result.run_id, result.token) not in node.started, case
 
 
+@pytest.mark.processes
 async def test_a_shell_command_names_the_missing_interpreter_of_its_script(node: Harness) -> None:
     """The shell itself says `not found`, although the file exists."""
     (node.folder / "dos").write_bytes(b"#!/bin/sh\r\necho hi\r\n")
@@ -207,6 +214,7 @@ async def test_a_shell_command_names_the_missing_interpreter_of_its_script(node:
     assert (await node.run("true; exit 127")).reason == "exit code 127"
 
 
+@pytest.mark.processes
 async def test_a_secret_never_appears_in_a_result(node: Harness) -> None:
     (node.folder / "secret").write_text("geheim\0x")
     task = CommandTask(argv=("true",), env=(entry("DSN", SecretSource.FILE, str(node.folder / "secret")),))
@@ -215,6 +223,7 @@ async def test_a_secret_never_appears_in_a_result(node: Harness) -> None:
     assert "geheim" not in result.reason + result.output_tail
 
 
+@pytest.mark.root
 @pytest.mark.skipif(not ROOT, reason="only root can become another user")
 async def test_a_command_runs_as_its_user(tmp_path: Path) -> None:
     nobody, own_groups = pwd.getpwnam("nobody"), os.getgroups()
@@ -235,12 +244,14 @@ async def test_a_command_runs_as_its_user(tmp_path: Path) -> None:
     assert where in (nobody.pw_dir, "/")
 
 
+@pytest.mark.root
 @pytest.mark.skipif(not ROOT, reason="only root can become another user")
 async def test_another_user_can_open_its_input_again(node: Harness) -> None:
     result = await node.run(CommandTask(shell="cat; cat /dev/stdin", user="nobody"), payload=b"push\n")
     assert result.output_tail == "push\npush\n"
 
 
+@pytest.mark.root
 @pytest.mark.skipif(not ROOT, reason="only root can become another user")
 async def test_a_user_may_be_a_uid_and_its_processes_can_be_killed(node: Harness) -> None:
     node.folder.chmod(0o777)
@@ -250,6 +261,7 @@ async def test_a_user_may_be_a_uid_and_its_processes_can_be_killed(node: Harness
     assert (await node.result(key)).outcome is AttemptState.CANCELLED
 
 
+@pytest.mark.root
 @pytest.mark.skipif(not ROOT, reason="only root can become another user")
 async def test_secrets_are_read_as_the_node_and_cwd_is_entered_as_the_user(node: Harness) -> None:
     secret = node.folder / "secret"

@@ -27,18 +27,21 @@ def limited(argv: tuple[str, ...], mebibytes: int) -> CommandTask:
     return CommandTask(argv, memory_max_bytes=mebibytes << 20)
 
 
+@pytest.mark.processes
 async def test_an_attempt_over_its_limit_is_ended_and_the_reason_says_so(node: Harness) -> None:
     result = await node.run(limited(python(150), 100))
     assert (result.outcome, result.exit_code) == (AttemptState.FAILED, None)
     assert result.reason == "needed more than 100 MiB of memory (memory_max)"
 
 
+@pytest.mark.processes
 async def test_all_processes_count_together(node: Harness) -> None:
     child = f"{sys.executable} -I -S -c 'import time; kept = bytearray(40 << 20); time.sleep(9)'"
     result = await node.run(CommandTask(shell=f"{child} & {child} & {child} & wait", memory_max_bytes=100 << 20))
     assert (result.outcome, "memory_max" in result.reason) == (AttemptState.FAILED, True)
 
 
+@pytest.mark.processes
 async def test_reserved_memory_does_not_count_and_shared_memory_counts_once(node: Harness) -> None:
     """Node.js and Java reserve far more address space than they use. Their jobs must not fail because of that."""
     reserve = "space = mmap.mmap(-1, 8 << 30, mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | 0x4000)"

@@ -19,6 +19,8 @@ from tests.execution.conftest import Harness, is_dead
 from tests.execution.selector_in_manual_time import ManualTime
 from tests.polling import until
 
+pytestmark = pytest.mark.processes
+
 DAEMON = "(setsid sh -c 'echo $$ > away; while :; do echo tick; sleep 0.05; done' &) ; until test -s away; do :; done"
 
 

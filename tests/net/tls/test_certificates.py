@@ -33,6 +33,7 @@ def test_the_reason_says_why_other_members_refuse_a_certificate(authority: Autho
     assert "issuer" in NodeCertificates(*files, other.ca_file, ("a",)).current.refusal
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("usage", "role"), [("serverAuth", "as a client"), ("clientAuth", "as a server")])
 def test_a_certificate_must_suit_both_purposes(authority: Authority, usage: str, role: str) -> None:
     files = authority.issue_for(usage, "a", "a")

@@ -5,8 +5,12 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from peercron.net.tls.certificates import NodeCertificates
 from tests.style.docs_pages import code_blocks
+
+pytestmark = pytest.mark.processes
 
 
 def test_the_documented_commands_make_certificates_that_members_accept(tmp_path: Path) -> None:

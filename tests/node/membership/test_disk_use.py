@@ -35,6 +35,7 @@ def test_a_disk_that_cannot_be_read_has_no_numbers(tmp_path):
     assert (at.replica.mails, shown(disks)) == ([], {})
 
 
+@pytest.mark.processes
 def test_the_share_is_that_of_df(tmp_path):
     used, free = map(int, subprocess.check_output(["df", "-Pk", tmp_path], text=True).splitlines()[1].split()[2:4])
     use = measure(tmp_path)
