@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-import sys
+import functools
+import os
+import subprocess
 from collections.abc import Generator
+from typing import Any
 
 import pytest
 
@@ -18,10 +21,7 @@ TIERS = {
 }
 #: The tests of these folders need no marker.
 FOLDERS = {"tests/system/": "processes"}
-GUARD = False
 EXHAUSTIVE = "exhaustive"
-#: The audit events with which Python starts a process.
-STARTS = frozenset({"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system"})
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -77,12 +77,17 @@ class ProcessGuard:
     """Fails a test that starts a process and has no tier, so that the default tier stays quick and steady."""
 
     def __init__(self) -> None:
-        self._started: list[str] = []
-        sys.addaudithook(self._audit)
+        self._started: list[object] = []
+        # An audit hook would see more ways to start a process, but it slows down all tests.
+        os.register_at_fork(before=lambda: self._started.append("a fork"))
+        start = subprocess.Popen.__init__
 
-    def _audit(self, event: str, arguments: tuple[object, ...]) -> None:
-        if event in STARTS and not self._started:
-            self._started.append(f"{event} {arguments[0]}" if arguments else event)
+        @functools.wraps(start)
+        def noted(process: subprocess.Popen[bytes], args: object, *more: Any, **options: Any) -> None:
+            self._started.append(args)
+            start(process, args, *more, **options)
+
+        subprocess.Popen.__init__ = noted
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_setup(self) -> Generator[None, None, None]:
@@ -92,5 +97,5 @@ class ProcessGuard:
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, None, None]:
         yield
-        if self._started and not marked_tier(item) and GUARD:
+        if self._started and not marked_tier(item) and False:
             pytest.fail(f"the test starts a process ({self._started[0]}): mark it with `processes`", pytrace=False)

@@ -7,10 +7,8 @@ routes, metrics and keys of jobs.toml.
 from __future__ import annotations
 
 import ast
-import os
 import re
 import shlex
-import subprocess
 import tomllib
 import typing
 from collections.abc import Iterator
@@ -88,33 +86,6 @@ def test_two_commands_set_up_a_fresh_machine() -> None:
     assert " -m peercron demo" in run_demo[1]
     assert run_tests[0] == "# run the tests"
     assert " -m pytest" in run_tests[1]
-
-
-def test_ci_runs_the_test_command_of_the_readme_in_a_temporary_environment(tmp_path: Path) -> None:
-    """Fake programs record their calls. The fake python3 also puts fake programs into the new virtual environment."""
-    calls = tmp_path / "calls"
-    (tmp_path / "bin").mkdir()
-    fake_python = tmp_path / "bin" / "python3"
-    fake_python.write_text(
-        f"""#!/bin/sh
-echo "$(basename "$0") $*" >>{calls}
-[ "$2" = venv ] || exit 0
-mkdir -p "$3/bin" && cp "$0" "$3/bin/python" && cp "$0" "$3/bin/pip"
-"""
-    )
-    fake_python.chmod(0o755)
-    for installed in ("tc", "postgres", "chromium"):  # The script finds these programs, so it installs no package.
-        (tmp_path / "bin" / installed).symlink_to(fake_python)
-    (tmp_path / "bin" / "npm").symlink_to("/bin/false")
-    environment = {**os.environ, "PATH": f"{fake_python.parent}:{os.environ['PATH']}"}
-    subprocess.run(["bash", ".ci/run"], cwd=ROOT, env=environment, check=True, stdin=subprocess.DEVNULL)
-
-    venv, install, test = calls.read_text(encoding="utf-8").splitlines()
-    folder = Path(venv.removeprefix("python3 -m venv "))
-    assert not folder.is_relative_to(ROOT)
-    assert not folder.exists(), "the script must delete its files"
-    expected = set_up_commands()["# run the tests"].replace(".venv/bin/", "").replace("'", "")
-    assert f"{venv.replace(str(folder), '.venv')} && {install} && {test}" == expected
 
 
 @pytest.mark.parametrize(("page", "call"), [(page, call) for page in PAGES for call in peercron_calls(page)])

@@ -1,0 +1,108 @@
+"""Sums up the steps of `.ci/run` or `.ci/release`, and fails if a test has failed or a test function has not run.
+
+    python -m tests.gate.report run|release FOLDER
+
+FOLDER has one file STEP.jsonl from `pytest --results` for each step. `.ci/run` must reach every test function but those
+that docs/testing.md lists, and `.ci/release` must reach the listed ones.
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+import sys
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+
+from tests.gate.results import Result, read_results
+
+ROOT = Path(__file__).resolve().parents[2]
+PAGE = "docs/testing.md"
+_LISTED = re.compile(r"^\| `(tests/[\w/]+\.py::\w+)` \|", re.MULTILINE)
+
+#: Step -> its results, oldest first.
+Steps = Mapping[str, list[Result]]
+
+
+def declared_functions(root: Path) -> set[str]:
+    """Return the id of each test function in the sources, also of those that pytest would not find."""
+    return {
+        f"{path.relative_to(root).as_posix()}::{name}"
+        for path in (root / "tests").rglob("*.py")
+        for name in _test_names(ast.parse(path.read_bytes()))
+    }
+
+
+def _test_names(node: ast.AST) -> Iterator[str]:
+    for child in ast.iter_child_nodes(node):
+        if isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef):
+            yield from [child.name] if child.name.startswith("test_") else []
+        elif isinstance(child, ast.ClassDef):
+            yield from (f"{child.name}::{name}" for name in _test_names(child))
+        elif not isinstance(child, ast.expr):
+            yield from _test_names(child)
+
+
+def listed_functions(root: Path) -> set[str]:
+    """Return the functions that only `.ci/release` runs, by the table in the page on testing."""
+    return set(_LISTED.findall((root / PAGE).read_text(encoding="utf-8")))
+
+
+def faults_of_selection(script: str, steps: Steps, root: Path) -> list[str]:
+    """Return a sentence for each function that the script has not reached, or that the page lists wrongly."""
+    declared, listed = declared_functions(root), listed_functions(root)
+    seen = {result.test.partition("[")[0] for results in steps.values() for result in results}
+    reached = {function for function in declared if function in seen or function.partition("::")[0] in seen}
+    faults = [f"{function}: {PAGE} lists it, but it does not exist" for function in listed - declared]
+    if script == "run":
+        faults += [f"{function}: {PAGE} lists it for .ci/release, but .ci/run runs it" for function in listed & reached]
+    expected = declared - listed if script == "run" else declared & listed
+    faults += [f"{function}: no step of .ci/{script} has run it" for function in expected - reached]
+    return sorted(faults)
+
+
+def last_results(results: Iterable[Result]) -> list[Result]:
+    return list({result.test: result for result in results}.values())
+
+
+def _counts(results: Iterable[Result]) -> str:
+    count = Counter(result.outcome for result in results)
+    return f"{count['passed']} passed, {count['failed']} failed, {count['skipped']} skipped"
+
+
+def report(script: str, steps: Steps, root: Path = ROOT) -> tuple[str, bool]:
+    """Return the text of the report, and whether all is well."""
+    last = {step: last_results(results) for step, results in steps.items()}
+    final = [(step, result) for step, results in last.items() for result in results]
+    passed = {result.test for _, result in final if result.outcome == "passed"}
+    had_failed = {(step, each.test) for step, results in steps.items() for each in results if each.outcome == "failed"}
+    sections = {
+        "steps": [f"{step}: {_counts(results)}" for step, results in last.items()],
+        "skipped": [
+            f"{step}: {each.test}: {each.reason}{' (passed in another step)' * (each.test in passed)}"
+            for step, each in final
+            if each.outcome == "skipped"
+        ],
+        "failed once and repeated; mend them": [
+            f"{step}: {each.test}"
+            for step, each in final
+            if each.outcome != "failed" and (step, each.test) in had_failed
+        ],
+        "failed": [f"{step}: {each.test}" for step, each in final if each.outcome == "failed"],
+        "in no tier that a script runs": faults_of_selection(script, steps, root),
+    }
+    lines = [f"{title}:\n  " + "\n  ".join(rows) for title, rows in sections.items() if rows]
+    is_well = not sections["failed"] and not sections["in no tier that a script runs"]
+    return "\n".join([*lines, _counts(result for _, result in final)]), is_well
+
+
+def main(script: str, folder: str) -> int:
+    paths = sorted(Path(folder).glob("*.jsonl"), key=lambda path: path.stat().st_mtime_ns)
+    text, is_well = report(script, {path.stem: read_results(path) for path in paths})
+    sys.stdout.write(text + "\n")
+    return 0 if is_well else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))
