@@ -267,7 +267,7 @@ MUTANTS: dict[str, Mutant] = {
     ),
     # rule: once the faults have ended, all that can start does
     "overlooks waiting flows": Mutant(
-        instead(downstream_jobs, "begin_waiting_flows", begins_flows_unmarked), "n", seed=1, seconds=30.0, work="flows"
+        instead(downstream_jobs, "begin_waiting_flows", begins_flows_unmarked), "n", seconds=30.0, work="flows"
     ),
     # rule: a client starts no work under a lock that it may have lost
     "uses a lock whose grant came late": Mutant(instead(Lock, "_ask", uses_late_grants), "v", seed=6, seconds=60.0),
