@@ -245,14 +245,17 @@ class Node:
     async def ready(self, timeout_s: float = 30.0) -> None:
         """Wait until there is a leader, the node has caught up, and all founders of a new cluster have joined.
 
-        Raises TimeoutError after `timeout_s` seconds.
+        Raises TimeoutError after `timeout_s` seconds. If only a founder is missing then, it logs a warning and returns,
+        because a majority already runs jobs.
         """
         clock = SystemClock()
         until_s = clock.monotonic() + timeout_s
         while reason := await asyncio.to_thread(self._why_not_ready, min(STATUS_S, timeout_s)):
             if clock.monotonic() + POLL_S > until_s:
-                what = "is not ready" if reason.startswith(FOUNDERS_MISSING) else "has no leader"
-                raise TimeoutError(f"the cluster {what} after {timeout_s:g} s: {reason}")
+                if reason.startswith(FOUNDERS_MISSING):
+                    log.warning("the new cluster takes no calls yet: %s", reason)
+                    return
+                raise TimeoutError(f"the cluster has no leader after {timeout_s:g} s: {reason}")
             await asyncio.sleep(POLL_S)
 
     def _why_not_ready(self, timeout_s: float) -> str:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import subprocess
 import sys
-from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -17,6 +17,7 @@ from peercron.embedded.peers import DEFAULT, HTTP_OFFSET, Peers, read_peers
 from peercron.errors import ConfigError
 from peercron.net.address import beside
 from tests.client.refused_addresses import REFUSING
+from tests.polling import until
 
 
 @peercron.job
@@ -144,13 +145,25 @@ print([name for name in heavy if name in sys.modules])
 
 
 @pytest.mark.parametrize(("level", "level_of_b", "is_ready"), [(1, None, False), (1, 1, True), (4, None, True)])
-async def test_a_new_cluster_is_ready_only_when_all_founders_have_joined(
-    level: int, level_of_b: int | None, is_ready: bool, monkeypatch: pytest.MonkeyPatch
+async def test_ready_waits_for_the_founders_of_a_new_cluster_and_then_names_the_missing_ones(
+    level: int, level_of_b: int | None, is_ready: bool, monkeypatch: pytest.MonkeyPatch, caplog
 ) -> None:
     """Until then the cluster refuses calls. A member that joins later, or an invited one, delays nothing."""
     members = [{"name": "a", "level": 4}, {"name": "b", "level": level_of_b}, {"name": "c", "state": "invited"}]
     answer = SimpleNamespace(json={"leader": "a", "level": level, "members": members})
     monkeypatch.setattr(own_cluster, "connect", lambda *_: SimpleNamespace(request=lambda *_: answer))
     node = peercron.Node(beside(REFUSING, -HTTP_OFFSET), enabled=False)
-    with nullcontext() if is_ready else pytest.raises(TimeoutError, match=r"is not ready after 0\.01 s: .* joined: b$"):
-        await node.ready(0.01)
+    await node.ready(0.01)
+    warning = "the new cluster takes no calls yet: start the founders that have not joined: b"
+    assert caplog.messages == ([] if is_ready else [warning])
+    if not is_ready:
+        waiting = asyncio.create_task(node.ready())
+        asked = []
+        monkeypatch.setattr(
+            own_cluster, "connect", lambda *_: asked.append(1) or SimpleNamespace(request=lambda *_: answer)
+        )
+        await until(lambda: len(asked) > 1)
+        assert not waiting.done()
+        answer.json["level"] = 4
+        await waiting
+        assert caplog.messages == [warning]
