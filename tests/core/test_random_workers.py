@@ -115,15 +115,15 @@ def test_a_snapshot_with_live_work_goes_on_with_other_workers(seed):
 
 
 @pytest.mark.parametrize(
-    ("owner", "name"),
+    ("owner", "name", "first_seed"),
     [
-        (WorkerPlanner, "woken_jobs"),
-        (WorkerPlanner, "runs_to_place"),
-        (BlockedShards, "changed"),
-        (BlockedShards, "add"),
+        (WorkerPlanner, "woken_jobs", 7),
+        (WorkerPlanner, "runs_to_place", 7),
+        (BlockedShards, "changed", 0),
+        (BlockedShards, "add", 9),
     ],
 )
-def test_a_planner_that_misses_a_kind_of_change_is_noticed(owner, name, monkeypatch):
+def test_a_planner_that_misses_a_kind_of_change_is_noticed(owner, name, first_seed, monkeypatch):
     real = getattr(owner, name)
     monkeypatch.setattr(owner, name, lambda *args: [] if name == "add" else real(*args)[:0])
-    assert any("progress" in first_problem(seed) for seed in range(100))
+    assert any("progress" in first_problem(seed) for seed in range(first_seed, 100))

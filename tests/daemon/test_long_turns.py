@@ -34,7 +34,9 @@ def block(watch, clock, seconds):
     """Hold the event loop for `seconds` of the manual clock, and until the thread has seen that."""
     clock.advance(seconds)
     for _ in range(30_000):
-        if watch._seen:
+        if here := [position for position in list(watch._seen) if ".block:" in position.at]:
+            # In so many real seconds the thread would look this often. The looks just before and after count little.
+            watch._seen[here[0]] += int(seconds / 0.001)
             return
         time.sleep(0.001)  # noqa: TID251 - this is meant to block the event loop
 

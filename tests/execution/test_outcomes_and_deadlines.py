@@ -167,12 +167,15 @@ def shepherd() -> Iterator[Shepherd]:
     guardians.close()
 
 
-def test_a_shepherd_wakes_when_the_lease_ends_and_then_for_each_kill(shepherd: Shepherd) -> None:
-    assert shepherd._wait_s() == pytest.approx(60, abs=1)
+def test_a_shepherd_wakes_when_the_lease_ends_and_then_for_each_kill(shepherd: Shepherd, monkeypatch) -> None:
+    instant = float(math.floor(lease.now()))
+    monkeypatch.setattr(lease.LeaseClock, "monotonic", lambda _: instant)
+    shepherd._context.lease.set(stop_at=instant + 60, kill_at=instant + 60)
+    assert shepherd._wait_s() == 60
     shepherd._context.lease.set(stop_at=0.0, kill_at=0.0)
     shepherd._enforce_deadlines()
     for _ in range(3):
-        assert 0 < (shepherd._wait_s() or 0) <= SWEEP_S_MIN
+        assert shepherd._wait_s() == pytest.approx(SWEEP_S_MIN)
         shepherd._enforce_deadlines()
 
 

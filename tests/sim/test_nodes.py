@@ -59,14 +59,15 @@ def test_all_flows_of_backfills_run_once_the_faults_have_ended(seed: int) -> Non
     assert result.tally["backfills"] > 2
 
 
+@pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("letter", LONG)
-def test_promises_hold_with_faults_that_take_long(letter: str) -> None:
-    for seed in range(3):
-        result = run(plan_of(seed, letter, SECONDS))
-        assert result.findings == []
-        assert result.faults > 0
+def test_promises_hold_with_faults_that_take_long(letter: str, seed: int) -> None:
+    result = run(plan_of(seed, letter, SECONDS))
+    assert result.findings == []
+    assert result.faults > 0
 
 
+@pytest.mark.processes
 def test_a_seed_gives_the_same_history_in_every_process() -> None:
     seconds = SECONDS / 3
     program = f"from tests.sim.nodes.run import plan_of, run; print(run(plan_of(5, {FAULTS!r}, {seconds})).trace)"
