@@ -36,12 +36,14 @@ def instructions() -> list[str]:
     return re.sub(r"\\\n\s*", "", "\n".join(lines)).splitlines()
 
 
+@pytest.mark.processes
 def test_the_compose_file_fits_the_specification() -> None:
     command = [sys.executable, "-m", "check_jsonschema", "--builtin-schema", "vendor.compose-spec", str(COMPOSE)]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stdout + result.stderr
 
 
+@pytest.mark.root
 def test_docker_compose_accepts_the_file() -> None:
     """Check the file with docker compose itself, if it is installed. The Docker engine need not run."""
     program = ["docker-compose"] if shutil.which("docker-compose") else ["docker", "compose"]

@@ -46,6 +46,7 @@ def serving(certificate):
             thread.join()
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("scheme", "variable"), [("http", ""), ("https", "a.pem"), ("https", "")])
 def test_only_status_200_is_healthy(tmp_path, scheme, variable):
     with serving(Authority(tmp_path).issue("a", "a") if scheme == "https" else None) as port:
@@ -68,7 +69,7 @@ def test_a_wrong_address_is_named():
     assert check("/livez", {"PEERCRON_HTTP": "nonsense"}).startswith("PEERCRON_HTTP: ")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("tls", ["none", "variables", "flags"])
 def test_the_commands_of_the_image_and_of_compose_check_a_real_node(tmp_path, tls):
     folder = ROOT / "deploy" / "container"

@@ -20,7 +20,7 @@ from tests.net.tls.certificate_authority import Authority
 from tests.system.netns import Network, unavailable_reason
 from tests.system.processes import wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.xdist_group("kubernetes")]
+pytestmark = [pytest.mark.root, pytest.mark.timeout(900), pytest.mark.xdist_group("kubernetes")]
 
 WORKERS = (
     "workers.batch.existingSecret=batch,workers.batch.replicas=2,"

@@ -73,6 +73,7 @@ def test_alert_names_are_unique() -> None:
     assert len(names) == len(set(names))
 
 
+@pytest.mark.root
 @pytest.mark.skipif(PROMTOOL is None, reason="promtool is not installed")
 def test_promtool_accepts_the_rules_and_they_fire_as_expected(tmp_path: Path) -> None:
     assert PROMTOOL is not None

@@ -39,6 +39,7 @@ def installed(tmp_path: Path, unit: str = UNIT, drop_in: str = "") -> Path:
     return path
 
 
+@pytest.mark.root
 @pytest.mark.parametrize("drop_in", ["", "jobs-unconfined.conf", "jobs-docker.conf"])
 def test_systemd_accepts_the_unit(tmp_path: Path, drop_in: str) -> None:
     installed(tmp_path, drop_in=drop_in)
@@ -46,6 +47,7 @@ def test_systemd_accepts_the_unit(tmp_path: Path, drop_in: str) -> None:
     assert (result.returncode, result.stderr) == (0, "")
 
 
+@pytest.mark.root
 def test_systemd_would_report_an_error(tmp_path: Path) -> None:
     result = analyze("verify", str(installed(tmp_path, UNIT.replace("WatchdogSec=10", "WatchdogSecs=10"))))
     assert "WatchdogSecs" in result.stderr

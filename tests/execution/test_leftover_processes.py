@@ -72,6 +72,7 @@ async def boot(tmp_path: Path) -> None:
     await harness.supervisor.close(0)
 
 
+@pytest.mark.processes
 async def test_a_recorded_command_is_killed_with_its_descendants(tmp_path: Path, attempts: Path) -> None:
     leftover = LeftoverProcess(
         program="sh -c 'sleep 60 & echo $! > child; wait'".replace("child", str(tmp_path / "child"))
@@ -84,6 +85,7 @@ async def test_a_recorded_command_is_killed_with_its_descendants(tmp_path: Path,
     assert not path.exists()
 
 
+@pytest.mark.processes
 async def test_a_marked_process_is_killed_although_it_has_another_parent(tmp_path: Path, attempts: Path) -> None:
     leftover = LeftoverProcess(mark=MARK)
     write_record(attempts, MARK, (0, 0))
@@ -91,6 +93,7 @@ async def test_a_marked_process_is_killed_although_it_has_another_parent(tmp_pat
     assert was_killed(leftover)
 
 
+@pytest.mark.processes
 async def test_a_recycled_pid_is_never_killed(tmp_path: Path, attempts: Path) -> None:
     """The process has the pid in the record, but another start time. So it is not the process of the attempt."""
     leftover = LeftoverProcess()
@@ -100,6 +103,7 @@ async def test_a_recycled_pid_is_never_killed(tmp_path: Path, attempts: Path) ->
     assert not path.exists()
 
 
+@pytest.mark.processes
 async def test_a_record_of_an_earlier_boot_of_the_host_is_ignored(tmp_path: Path, attempts: Path) -> None:
     leftover = LeftoverProcess(mark=MARK)
     write_record(attempts, MARK, (leftover.process.pid, leftover.process.start), boot="another")
@@ -107,6 +111,7 @@ async def test_a_record_of_an_earlier_boot_of_the_host_is_ignored(tmp_path: Path
     assert not was_killed(leftover)
 
 
+@pytest.mark.processes
 async def test_processes_with_another_mark_are_not_killed(tmp_path: Path, attempts: Path) -> None:
     leftovers = [LeftoverProcess(mark="another"), LeftoverProcess(mark=MARK + "x"), LeftoverProcess()]
     write_record(attempts, MARK, (0, 0))
@@ -114,6 +119,7 @@ async def test_processes_with_another_mark_are_not_killed(tmp_path: Path, attemp
     assert [was_killed(leftover) for leftover in leftovers] == [False, False, False]
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("text", ["", "{", "{}", "[]", '{"mark":1}', '{"mark":"m","boot":"b","shepherd":[1]}'])
 async def test_an_incomplete_record_is_removed(tmp_path: Path, attempts: Path, text: str) -> None:
     (attempts / "torn.json").write_text(text)
@@ -121,6 +127,7 @@ async def test_an_incomplete_record_is_removed(tmp_path: Path, attempts: Path, t
     assert os.listdir(attempts) == []
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("shepherd_hangs", [False, True])
 async def test_a_hanging_guardian_is_found_by_the_lock_file_and_killed(
     node: Harness, monkeypatch: pytest.MonkeyPatch, *, shepherd_hangs: bool
@@ -149,6 +156,7 @@ async def test_a_hanging_guardian_is_found_by_the_lock_file_and_killed(
     assert is_dead(me)
 
 
+@pytest.mark.processes
 async def test_a_process_that_reuses_the_pid_in_the_lock_file_is_not_killed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -165,6 +173,7 @@ async def test_a_process_that_reuses_the_pid_in_the_lock_file_is_not_killed(
     assert not was_killed(leftover)
 
 
+@pytest.mark.processes
 async def test_only_one_node_can_use_a_data_directory(node: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
     key = node.launch("echo $$ > me; sleep 60")
     me = await node.process("me")
@@ -175,6 +184,7 @@ async def test_only_one_node_can_use_a_data_directory(node: Harness, monkeypatch
     assert list(node.supervisor.running) == [key]
 
 
+@pytest.mark.processes
 async def test_a_data_directory_can_be_used_again_after_its_node_has_stopped(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

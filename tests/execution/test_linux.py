@@ -98,6 +98,7 @@ def _each_build(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch)
         monkeypatch.setattr(linux, "_libc", SimpleNamespace(syscall=linux._libc.syscall))
 
 
+@pytest.mark.processes
 @pytest.mark.usefixtures("_each_build")
 def test_a_pidfd_reaches_its_process_and_no_later_one() -> None:
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child:

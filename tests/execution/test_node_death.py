@@ -22,6 +22,8 @@ from peercron.execution.host_processes import Process, find_process
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until
 
+pytestmark = pytest.mark.processes
+
 ROOT = Path(__file__).resolve().parents[2]
 
 #: Writes the monotonic time to the file `beats` every few milliseconds, and ignores TERM.

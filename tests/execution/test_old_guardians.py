@@ -23,6 +23,8 @@ from tests.execution.test_old_node_after_upgrade import GUARDIAN
 from tests.polling import until
 from tests.upgrade.releases import WITH_WHEEL
 
+pytestmark = pytest.mark.processes
+
 WAITS = "echo $$ > {0}; echo before; until [ -e go ]; do sleep 0.02; done; echo after"
 
 

@@ -17,6 +17,8 @@ import pytest
 from peercron.execution.guardian_protocol import LineBuffer, decode, encode
 from peercron.execution.leftover_processes import claim_guardian_lock
 
+pytestmark = pytest.mark.processes
+
 ROOT = str(Path(__file__).resolve().parents[2])
 #: A node of release 0.3.0 starts its guardian and its workers with these programs. The node may still run after its
 #: files were upgraded, so the programs must work with the new files.

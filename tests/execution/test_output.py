@@ -140,6 +140,7 @@ def test_a_full_disk_is_named_at_the_end_of_what_was_written(tmp_path: Path, mon
 # Tests with real commands.
 
 
+@pytest.mark.processes
 async def test_the_output_file_holds_both_streams_in_order(node: Harness) -> None:
     key = node.launch("for n in 1 2 3; do echo out $n; echo err $n >&2; done; sleep 60")
     path = await until(lambda: node.supervisor.log_path(*key))
@@ -149,11 +150,13 @@ async def test_the_output_file_holds_both_streams_in_order(node: Harness) -> Non
     await node.result(key)
 
 
+@pytest.mark.processes
 async def test_a_command_without_output_has_no_file(node: Harness) -> None:
     result = await node.run("true")
     assert node.supervisor.log_path(result.run_id, result.token) is None
 
 
+@pytest.mark.processes
 async def test_unlimited_output_fills_no_disk_and_delays_no_other_attempt(node: Harness) -> None:
     flood = node.launch("yes 'all work and no play'", timeout_ms=1_500)
     path = await until(lambda: node.supervisor.log_path(*flood))
@@ -169,6 +172,7 @@ async def test_unlimited_output_fills_no_disk_and_delays_no_other_attempt(node: 
     assert result.output_tail.endswith("all work and no play\n") or split_tail(result.output_tail)[0] > 10_000_000
 
 
+@pytest.mark.processes
 async def test_output_directly_before_the_exit_is_kept(node: Harness) -> None:
     result = await node.run("head -c 50000 /dev/zero | tr '\\0' x; echo the end")
     assert result.output_tail.endswith("xthe end\n")
@@ -177,6 +181,7 @@ async def test_output_directly_before_the_exit_is_kept(node: Harness) -> None:
     assert path.stat().st_size == 50_008
 
 
+@pytest.mark.processes
 async def test_output_that_is_still_in_the_pipe_at_the_exit_is_read(node: Harness) -> None:
     """While the shepherd is suspended, the command writes more than the shepherd reads at a time, and exits."""
     fill = (
@@ -197,6 +202,7 @@ async def test_output_that_is_still_in_the_pipe_at_the_exit_is_read(node: Harnes
     assert path.stat().st_size == 700_001
 
 
+@pytest.mark.processes
 async def test_a_job_goes_on_if_its_output_cannot_be_written(node: Harness) -> None:
     spec = node.spec("echo one; echo two; exit 3")
     (node.data_dir / "output" / f"{spec.token}-uid%2F{spec.token}.log").symlink_to("/dev/full")
@@ -207,6 +213,7 @@ async def test_a_job_goes_on_if_its_output_cannot_be_written(node: Harness) -> N
     assert result.output_tail == "one\ntwo\n"
 
 
+@pytest.mark.processes
 async def test_a_command_without_a_record_is_not_started(node: Harness) -> None:
     """After a crash, a node finds the processes of an attempt by the attempt's record. If the record cannot be written,
     the attempt counts as lost, and another node can run the job.
@@ -220,6 +227,7 @@ async def test_a_command_without_a_record_is_not_started(node: Harness) -> None:
     assert not (node.folder / "ran").exists()
 
 
+@pytest.mark.processes
 async def test_old_output_files_are_removed_while_the_node_runs(node: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(supervisor, "OUTPUT_PRUNE_EVERY", 4)
     monkeypatch.setattr(supervisor, "OUTPUT_FILES_MAX", 2)
@@ -229,6 +237,7 @@ async def test_old_output_files_are_removed_while_the_node_runs(node: Harness, m
     assert kept == [False, False, True, True]
 
 
+@pytest.mark.processes
 async def test_a_record_is_removed_when_its_attempt_ends(node: Harness) -> None:
     key = node.launch("echo $$ > me; sleep 60")
     await node.process("me")

@@ -97,5 +97,5 @@ class ProcessGuard:
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, None, None]:
         yield
-        if self._started and not marked_tier(item) and False:
+        if self._started and not marked_tier(item):
             pytest.fail(f"the test starts a process ({self._started[0]}): mark it with `processes`", pytrace=False)

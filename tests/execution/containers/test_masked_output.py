@@ -8,7 +8,7 @@ from peercron.core.model.task_kinds import EnvEntry, Reference, SecretSource
 from tests.execution.containers.conftest import task
 
 
-@pytest.mark.slow
+@pytest.mark.root
 async def test_the_output_of_a_container_is_masked(podman, start_node, tmp_path, tmp_path_factory):
     folder = tmp_path_factory.mktemp("secrets")
     (folder / "key").write_text("Zq7xKv9w\nJm3pRt5y\n")

@@ -23,7 +23,7 @@ from tests.execution.conftest import is_dead
 from tests.execution.containers.conftest import IMAGE, below_guardian, processes_with, task
 from tests.polling import until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.root
 
 
 @pytest.fixture(params=[Engine.PODMAN, Engine.DOCKER])

@@ -70,6 +70,7 @@ async def node(start_node, engine):
     return await start_node(engine.variables)
 
 
+@pytest.mark.processes
 async def test_a_container_is_removed_before_its_result_and_no_value_is_an_argument(node, engine):
     (node.folder / "secret").write_text("first-half\nsecond-half\n")
     env = (
@@ -87,6 +88,7 @@ async def test_a_container_is_removed_before_its_result_and_no_value_is_an_argum
     assert not list(node.data_dir.glob("**/*.container"))
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("sign", ["oom-by-state", "oom-by-file"])
 async def test_a_lack_of_memory_is_the_reason_of_its_own_attempt_only(node, engine, sign):
     engine.make(sign)
@@ -98,6 +100,7 @@ async def test_a_lack_of_memory_is_the_reason_of_its_own_attempt_only(node, engi
     assert not list(node.data_dir.glob("**/*.container*"))
 
 
+@pytest.mark.processes
 async def test_failures_before_the_start_have_their_own_codes(node, engine):
     engine.make("fail-image", "fail-pull")
     results = [
@@ -117,7 +120,7 @@ async def test_failures_before_the_start_have_their_own_codes(node, engine):
     assert "create" not in engine.steps()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_long_secret_in_an_error_of_the_engine_is_masked(node, engine):
     engine.make("fail-create")
     (node.folder / "secret").write_text("\n".join(f"hunter{n}" * 30 for n in range(3)))
@@ -126,6 +129,7 @@ async def test_a_long_secret_in_an_error_of_the_engine_is_masked(node, engine):
     assert "hunter" not in result.reason
 
 
+@pytest.mark.processes
 async def test_a_cancel_ends_a_pull_at_once(node, engine):
     engine.make("fail-image", "hold-pull")
     key = node.launch(task("true"), kill_grace_ms=100_000)
@@ -135,6 +139,7 @@ async def test_a_cancel_ends_a_pull_at_once(node, engine):
     assert engine.steps() == ["image", "pull"]
 
 
+@pytest.mark.processes
 async def test_a_container_that_is_created_during_the_end_of_its_attempt_never_starts(node, engine):
     engine.make("hold-create")
     key = node.launch(task("true"))
@@ -147,6 +152,7 @@ async def test_a_container_that_is_created_during_the_end_of_its_attempt_never_s
     assert not engine.has("container")
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("victim", ["peercron-ctr", "peercron-run"])
 async def test_the_attempt_of_a_killed_helper_ends_only_after_the_removal(node, engine, victim):
     engine.make("hold-start")
@@ -164,7 +170,7 @@ async def test_the_attempt_of_a_killed_helper_ends_only_after_the_removal(node, 
     assert not engine.has("container")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_the_attempt_of_a_dead_guardian_says_that_its_container_stays(node, engine, monkeypatch):
     monkeypatch.setattr(leftovers, "REMOVAL_S_MAX", 0.3)
     engine.make("hold-start", "fail-rm")
@@ -179,6 +185,7 @@ async def test_the_attempt_of_a_dead_guardian_says_that_its_container_stays(node
     assert " may still run: podman did not remove it: " in reason
 
 
+@pytest.mark.processes
 async def test_a_node_removes_recorded_containers_before_it_starts(start_node, engine, tmp_path):
     records = tmp_path / "data/attempts"
     records.mkdir(parents=True)
@@ -190,6 +197,7 @@ async def test_a_node_removes_recorded_containers_before_it_starts(start_node, e
     assert (engine.has("container"), list(records.iterdir())) == (False, [])
 
 
+@pytest.mark.processes
 def test_a_container_that_appears_after_its_client_was_killed_is_removed(engine):
     engine.make("late")
     assert removal.remove(engine.record(removal.CREATING)) == ""
@@ -197,6 +205,7 @@ def test_a_container_that_appears_after_its_client_was_killed_is_removed(engine)
     assert not engine.has("container")
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("stage", "fate"), [(removal.STARTED, "may still run"), (removal.EXITED, "may be left")])
 @pytest.mark.parametrize("trouble", ["fail-rm", "hold-ps"])
 def test_a_container_that_stays_is_named_and_keeps_its_record(engine, tmp_path, stage, fate, trouble):
