@@ -33,7 +33,7 @@ SENDMAIL: Final = ("sendmail", "/usr/sbin/sendmail", "/usr/lib/sendmail")
 ERROR_BYTES_MAX: Final = 1_000
 
 #: An address, or the name of a local user.
-_ADDRESS: Final = re.compile(r"[^\s@,<>\"]+@[^\s@,<>\"]+|[\w.-]+")
+_ADDRESS: Final = re.compile(r"[^\s@,<>\"]+@(?:[^\s@,<>\"\[\]]+|\[[\w.:]+\])|[\w.-]+")
 
 
 @dataclass(frozen=True, slots=True)
