@@ -41,7 +41,8 @@ def log(level: str, text: str, pause_s: float = 0.0) -> None:
 def print_error(kind: type[BaseException], error: BaseException, frames: TracebackType | None) -> None:
     """Print the frames of this file, and the error in red. Python colours tracebacks itself only from 3.13 on."""
     every = traceback.extract_tb(frames)
-    own = [("shop.py", each.lineno or 0, each.name, each.line) for each in every if each.filename == __file__]
+    file = print_error.__code__.co_filename  # Python 3.15 deletes `__file__` before it calls this hook
+    own = [("shop.py", each.lineno or 0, each.name, each.line) for each in every if each.filename == file]
     stack, last = "".join(traceback.format_list(own)), traceback.format_exception_only(kind, error)[-1].rstrip()
     sys.stderr.write(f"Traceback (most recent call last):\n{stack}\x1b[1;31m{last}\x1b[0m\n")
 
