@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import gc
 import importlib
 import logging
 import os
+import signal
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -13,12 +15,18 @@ import hypothesis
 import pytest
 
 from peercron.client import application
+from tests.open_resources import AFTER_TEST
 
 TESTS = Path(__file__).parent
 
 # Each run tries the same examples. A single example has no time limit, because the machine may be busy.
 hypothesis.settings.register_profile("repeatable", deadline=None, derandomize=True)
 hypothesis.settings.load_profile("repeatable")
+
+# A shell ignores these signals in a command that it starts in the background, and so would each process of a test.
+for _signal in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
+    if signal.getsignal(_signal) is signal.SIG_IGN:
+        signal.signal(_signal, lambda *_: None)  # child processes do not inherit a handler
 
 
 def pytest_collection(session: pytest.Session) -> None:
@@ -33,6 +41,18 @@ def pytest_collection(session: pytest.Session) -> None:
     for path in sorted(TESTS.rglob("test_*.py"))[int(worker.removeprefix("gw")) :: int(count)]:
         with suppress(Exception):  # pytest will import the module again, and report the error
             importlib.import_module(".".join(path.relative_to(TESTS.parent).with_suffix("").parts))
+
+
+def pytest_collection_finish() -> None:
+    """Take the modules and the collected tests out of the garbage collector's walks, which would stall later tests."""
+    gc.collect()
+    gc.freeze()
+
+
+@pytest.fixture(autouse=True)
+def _close_resources() -> Iterator[None]:
+    with AFTER_TEST:
+        yield
 
 
 @pytest.fixture(autouse=True)

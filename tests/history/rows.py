@@ -9,6 +9,7 @@ from typing import Any
 from peercron.clock import ManualClock
 from peercron.core.model.history_rows import HistoryRow
 from peercron.history.history_file import HistoryFile, Retention
+from tests.open_resources import AFTER_TEST
 
 MINUTE = 60_000
 #: A Monday, 00:00 UTC.
@@ -27,4 +28,5 @@ def row(slot_ms: int, job: str = "a", **changes: Any) -> HistoryRow:
 def open_file(folder: Path, cluster: str = "c-1", **limits: int) -> HistoryFile:
     file = HistoryFile(folder / "history" / "runs.db", cluster, Retention(**limits), ManualClock().monotonic)
     file.open()
+    AFTER_TEST.callback(file.close)
     return file

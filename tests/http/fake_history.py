@@ -11,6 +11,7 @@ from peercron.core.limits import LEDGER_KEPT_PER_JOB
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.queries.history_rows import known_rows
 from peercron.history.history_file import Answer, Gap, HistoryFile, Question, Retention
+from tests.open_resources import AFTER_TEST
 
 
 class FakeHistory:
@@ -21,6 +22,7 @@ class FakeHistory:
         self.file = HistoryFile(
             folder / "history" / "runs.db", "c-1", Retention(), ManualClock().monotonic, durable=False
         )
+        AFTER_TEST.callback(self.file.close)
 
     is_behind, gaps, loss = False, (), None
 
