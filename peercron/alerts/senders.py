@@ -27,6 +27,7 @@ from peercron.alerts.smtp import Receipt
 from peercron.alerts.wording import OVER
 from peercron.clock import SystemClock
 from peercron.core.model.alerts import Channel, ChannelKind, Notice, Problem
+from peercron.host.file_status import is_file
 from peercron.host.references import Unresolved, resolve_reference
 
 #: The time limit for sending a message is SEND_S, plus NOTICE_S for each notice in it. The shell command of a channel
@@ -230,7 +231,7 @@ async def _read(path: str) -> str:
 
 
 def _first_line(path: str) -> str:
-    if not Path(path).is_file():  # reading a pipe could wait for ever
+    if not is_file(Path(path)):  # reading a pipe could wait for ever
         raise FileNotFoundError(f"there is no regular file {path}")
     with Path(path).open(encoding="utf-8") as file:
         return next((line for each in file.read(SECRET_BYTES_MAX).splitlines() if (line := each.strip(" \t\"'"))), "")

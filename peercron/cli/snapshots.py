@@ -17,6 +17,7 @@ from peercron.cli.output import print_line, print_record
 from peercron.cli.progress import format_size, with_progress
 from peercron.core.limits import RESTORE_BYTES_MAX
 from peercron.errors import PeercronError, Refused
+from peercron.host.file_status import exists
 from peercron.units import counted
 from peercron.wire.snapshot_file import Header, SnapshotFileReader
 
@@ -48,7 +49,7 @@ def snapshot() -> None:
 def save(file: Path, force: bool) -> None:
     """Write a snapshot of the cluster to FILE. All of its content is from the same moment."""
     options = options_of()
-    if file.exists() and not force:
+    if exists(file) and not force:
         raise PeercronError(f"cannot write {file}: it exists; --force overwrites it")
     temporary = file.with_name(f".{file.name}.{os.getpid()}.new")
     try:

@@ -23,6 +23,7 @@ from typing import Final
 
 from peercron.client import node_directory
 from peercron.client.node_directory import DEVELOPMENT, RECORD, NodeRecord
+from peercron.host.file_status import exists
 
 SCHEDULING, SERVING, SCRATCH = "scheduling", "serving", "scratch"
 #: A test of a lock holds a shared lock for a moment. `try_lock` waits this long for such tests.
@@ -50,7 +51,7 @@ def try_lock(folder: Path, name: str) -> sqlite3.Connection | None:
 def _is_locked(folder: Path, name: str) -> bool:
     path = folder / DEVELOPMENT / name
     try:
-        if path.exists():
+        if exists(path):
             with closing(sqlite3.connect(path, timeout=0)) as probe:
                 probe.execute("PRAGMA schema_version")
     except sqlite3.Error as error:

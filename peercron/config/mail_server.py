@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
 
+from peercron.host.file_status import is_file
 from peercron.net.address import join_address, split_address
 from peercron.text.decoding import TextError, decode_text
 
@@ -84,7 +85,7 @@ def ascii_domain(domain: str) -> str:
 def read_password(path: Path) -> str:
     """Return the first line of a file. Raises OSError if it has no password; the error quotes nothing of the file."""
     try:
-        if not path.is_file():  # reading a pipe could wait for ever
+        if not is_file(path):  # reading a pipe could wait for ever
             raise FileNotFoundError(0, "there is no such regular file")
         with path.open("rb") as file:
             text = decode_text(file.read(PASSWORD_BYTES_MAX))

@@ -18,6 +18,7 @@ from peercron.config.proxies import ProxySignIn, read_sign_in
 from peercron.config.timeouts import PROFILES, Timers
 from peercron.core.limits import LOST_AFTER_MS_MAX, MEMBERS_MAX, NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
 from peercron.errors import ConfigError, Problem
+from peercron.host.file_status import is_file
 from peercron.net.address import (
     NAME_PATTERN,
     address_towards,
@@ -297,7 +298,7 @@ class ValueReader:
     def existing(self, key: str) -> Path | None:
         path: Path | None = self.get(key)
         try:
-            if path is not None and not path.is_file():
+            if path is not None and not is_file(path):
                 self.wrong(key, f"there is no file {path}")
         except OSError as error:  # for example a folder that this user cannot enter
             self.wrong(key, f"cannot read {path}: {error.strerror}")

@@ -25,6 +25,7 @@ from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotDamaged, SnapshotStore
 from peercron.core.model.members import Configuration, Role
 from peercron.errors import DataDirError
+from peercron.host.file_status import exists
 from peercron.node.data_dir import RETIRED, DataDir, Identity, cluster_name
 from peercron.node.state_machine import StateMachine
 
@@ -71,7 +72,7 @@ class SurvivingMember:
     """
 
     def __init__(self, path: Path) -> None:
-        if not (path / "identity.json").exists():
+        if not exists(path / "identity.json"):
             raise DataDirError(f"{path} is not the data directory of a member: it has no identity.json")
         self._data_dir = DataDir(path)
         self._identity = self._member()

@@ -13,6 +13,7 @@ from peercron.config.settings import Settings
 from peercron.core.model.members import VOTING, Role
 from peercron.daemon.recovery import MAJORITY_LOST, RECOVERY_REQUESTED, SurvivingMember
 from peercron.errors import ConfigError, Problem
+from peercron.host.file_status import exists
 from peercron.net.tls.certificates import NodeCertificates
 from peercron.node import Node
 from peercron.node.injected_dependencies import NodeDependencies
@@ -105,7 +106,7 @@ class Replica:
                 own.give_up("its cluster was lost before this node had got the log")
             elif own.seat is not None:
                 step = await self._look(survivor) if self._names else Step.WAIT
-                is_wanted = step is Step.RECOVER or (self._settings.data_dir / RECOVERY_REQUESTED).exists()
+                is_wanted = step is Step.RECOVER or exists(self._settings.data_dir / RECOVERY_REQUESTED)
                 if step is Step.REJOIN:
                     own.give_up("another replica has recovered the cluster")
                 elif is_wanted and node.leadership.leader is None:

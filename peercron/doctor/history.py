@@ -8,6 +8,7 @@ from typing import Final
 
 from peercron.core.doctor.finding import Finding, note, warning
 from peercron.history.damage import aside_path
+from peercron.host.file_status import exists
 from peercron.node.injected_dependencies import HISTORY
 from peercron.node.port import HistoryPort
 from peercron.units import format_instant
@@ -31,7 +32,7 @@ def history_findings(where: str, history: HistoryPort, data_dir: Path, now_ms: i
     elif loss is not None and (gaps or now_ms - loss.at_ms < REPAIRED_MS):
         aside = aside_path(data_dir / HISTORY)
         advice = "check the disk, and programs that clean up --data-dir"
-        advice += f"; the damaged file is {aside}, and may be deleted" * aside.exists()
+        advice += f"; the damaged file is {aside}, and may be deleted" * exists(aside)
         if gaps:
             what = f"{cause}no other node has all earlier runs, so the history is known from {whole_from} on"
             yield note("history_lost", where, what, advice)

@@ -13,13 +13,15 @@ from collections.abc import Container, Iterator
 from pathlib import Path
 from typing import Final
 
+from peercron.host.file_status import is_dir
+
 SOCKET_NAME: Final = "guardian.socket"
 _FURTHER: Final = "guardians"
 
 
 def guardian_folders(data_dir: Path) -> list[Path]:
     """Return the folders that guardians may be using."""
-    return [data_dir, *sorted(path for path in data_dir.glob(f"{_FURTHER}/*") if path.is_dir())]
+    return [data_dir, *sorted(path for path in data_dir.glob(f"{_FURTHER}/*") if is_dir(path))]
 
 
 def free_folder(data_dir: Path, used: Container[Path]) -> Path:

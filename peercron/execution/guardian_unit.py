@@ -18,6 +18,7 @@ from peercron.errors import ConfigError, Problem
 from peercron.execution.constants import GUARDIAN_START_S
 from peercron.execution.guardian_protocol import encode
 from peercron.execution.interfaces import ExecutionConfig
+from peercron.host.file_status import exists, is_dir
 from peercron.host.references import SECRET_BYTES_MAX
 
 log = logging.getLogger(__name__)
@@ -99,10 +100,10 @@ def _difference(node: Unit, guardian: Unit, name: str) -> str:
 def read_unit(name: str) -> Unit:
     """Read a unit's file and its drop-ins. A unit that is not installed has no lines. Raises OSError."""
     names = dict.fromkeys((name, re.sub(r"@.*\.service", "@.service", name)))
-    files = [path for each in names for folder in UNIT_FOLDERS if (path := Path(folder, each)).exists()]
+    files = [path for each in names for folder in UNIT_FOLDERS if exists(path := Path(folder, each))]
     drop_ins: dict[str, Path] = {}
     for path in (Path(folder, f"{each}.d") for folder in UNIT_FOLDERS for each in names):
-        for file in sorted(path.iterdir()) if path.is_dir() else ():
+        for file in sorted(path.iterdir()) if is_dir(path) else ():
             if file.suffix == ".conf":
                 drop_ins.setdefault(file.name, file)
     lines = {line: path for path in (*files[:1], *drop_ins.values()) for line in _service_lines(path)}

@@ -12,6 +12,7 @@ from peercron.core.model.runs import Run
 from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX, OUTPUT_FILES_MAX
 from peercron.execution.output_retention import prune
 from peercron.execution.process_attempts import file_stem
+from peercron.host.file_status import is_file
 
 #: Names of output files, as `file_stem` makes them.
 _NAME = re.compile(r"\d{1,18}-[A-Za-z0-9%._-]{1,180}\.log")
@@ -38,7 +39,7 @@ class OutputCopies:
     def path(self, run_id: str, token: int) -> Path | None:
         """Return the path of the copy of an attempt's output, or None if there is no copy."""
         path = self.folder / f"{file_stem(run_id, token)}.log{SUFFIX}"
-        return path if path.is_file() else None
+        return path if is_file(path) else None
 
     def add(self, name: str, data: bytes) -> None:
         """Store a compressed output under this file name.

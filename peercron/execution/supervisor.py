@@ -23,6 +23,7 @@ from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, Executor, ImportedModule
 from peercron.execution.output_retention import prune
 from peercron.execution.process_attempts import CommandAttempts, file_stem
+from peercron.host.file_status import is_file
 from peercron.text.decoding import without_surrogates
 
 log = logging.getLogger(__name__)
@@ -331,7 +332,7 @@ class Supervisor:
         Returns None if the attempt wrote nothing, if its file could not be written, or if the file was removed later.
         """
         path = self._outputs / f"{file_stem(run_id, token)}.log"
-        return path if path.is_file() and path.stat().st_size else None
+        return path if is_file(path) and path.stat().st_size else None
 
     def _handle_adopted(self, spec: AttemptSpec, lost_after_s: float) -> None:
         key = (spec.run_id, spec.token)

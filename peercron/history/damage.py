@@ -6,6 +6,8 @@ import sqlite3
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from peercron.host.file_status import exists
+
 #: The database, and the two files that SQLite keeps beside it while it is open.
 _SUFFIXES: Final = ("", "-wal", "-shm")
 _DAMAGE_CODES: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
@@ -62,10 +64,10 @@ def aside_path(path: Path) -> Path:
 
 def set_aside(path: Path) -> None:
     """Move a closed database to `aside_path`. It replaces the one that is there, unless it is empty or missing."""
-    if path.exists() and path.stat().st_size:
+    if exists(path) and path.stat().st_size:
         delete(aside_path(path))
         for file, aside in zip(_files(path), _files(aside_path(path)), strict=True):
-            if file.exists():
+            if exists(file):
                 file.replace(aside)
     delete(path)
 

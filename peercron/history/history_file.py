@@ -29,6 +29,7 @@ from peercron.history.schema import (
     connect_for_writing,
 )
 from peercron.history.trimming import trim_by_age, trim_by_size
+from peercron.host.file_status import exists
 
 Answer = TypeVar("Answer")
 Question = Callable[[sqlite3.Connection], Answer]
@@ -117,7 +118,7 @@ class HistoryFile:
             sqlite3.Error, OSError: the file cannot be used.
         """
         try:
-            if self.path.exists() and self._open_existing():
+            if exists(self.path) and self._open_existing():
                 return
         except sqlite3.DatabaseError as error:
             self.close()

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from peercron.errors import DiskFull
+from peercron.host.file_status import exists
 
 #: Errors that say that the disk is full, or that the quota of this user is used up.
 NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
@@ -27,7 +28,7 @@ def disk_full(error: OSError, folder: Path) -> DiskFull | None:
 
 def free_space(folder: Path) -> str:
     """Return the free space on the disk of a folder as text, such as "0 of 6 MiB free"."""
-    existing = next((path for path in (folder, *folder.parents) if path.exists()), folder)
+    existing = next((path for path in (folder, *folder.parents) if exists(path)), folder)
     try:
         if not hasattr(os, "statvfs"):  # on Windows
             return f"{shutil.disk_usage(existing).free >> 20} MiB free"

@@ -10,6 +10,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import Final
 
 from peercron.errors import ConfigError, DataDirError, Problem, TooOld
+from peercron.host.file_status import exists
 from peercron.host.locked_directory import SESSION_STEP, LockedDirectory
 
 FORMAT: Final = 2
@@ -182,7 +183,7 @@ class DataDir(LockedDirectory):
         """
         path = self.path / OWN_SECRET
         try:
-            if not path.exists():
+            if not exists(path):
                 self._store(f"{secrets.token_hex(OWN_SECRET_BYTES)}\n", OWN_SECRET)
             return path.read_bytes().strip()
         except OSError as error:

@@ -43,6 +43,7 @@ from peercron.history.limits import (
     WAITING_MAX,
 )
 from peercron.history.queries import gaps
+from peercron.host.file_status import exists
 from peercron.host.full_disk_errors import free_space
 
 log = logging.getLogger(__name__)
@@ -360,7 +361,7 @@ def _make_room(path: Path) -> None:
     try:
         _check_room(path.parent)
     except OSError:
-        if not aside_path(path).exists():
+        if not exists(aside_path(path)):
             raise
         delete(aside_path(path))
         _check_room(path.parent)
@@ -368,7 +369,7 @@ def _make_room(path: Path) -> None:
 
 def _check_room(folder: Path) -> None:
     """Raise OSError if the disk is almost full. The remaining space is reserved for the Raft log."""
-    existing = folder if folder.exists() else folder.parent
+    existing = folder if exists(folder) else folder.parent
     size, _, free = shutil.disk_usage(existing)
     if free < min(FREE_BYTES_MIN, size * FREE_SHARE_MIN):
         raise OSError(f"no room for the history: {free_space(existing)}")

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from peercron.errors import DataDirError
+from peercron.host.file_status import exists
 from peercron.host.locked_directory import LockedDirectory
 from peercron.worker import identity
 
@@ -38,7 +39,7 @@ class TemporaryDirectory(LockedDirectory):
 def _delete_if_abandoned(path: Path) -> None:
     with suppress(OSError):
         # A worker writes its identity only after it has taken the lock. Other users may have directories here too.
-        if path.lstat().st_uid == os.geteuid() and (path / identity.FILE).exists():
+        if path.lstat().st_uid == os.geteuid() and exists(path / identity.FILE):
             with (path / "lock").open("rb") as lock:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 shutil.rmtree(path)

@@ -29,6 +29,7 @@ from peercron.client import Connection
 from peercron.clock import SystemClock
 from peercron.core.limits import LEDGER_KEPT_PER_JOB
 from peercron.errors import Refused
+from peercron.host.file_status import exists
 from peercron.units import parse_instant_ms
 from peercron.version import __version__
 
@@ -160,7 +161,7 @@ class Scenario:
         first = self.demo_nodes[0]
         address = "" if first.url.endswith(":8400") else f"--addr {first.url} "
         program = Path(sys.executable).with_name("peercron")
-        command = str(program) if program.exists() else f"{sys.executable} -m peercron"
+        command = str(program) if exists(program) else f"{sys.executable} -m peercron"
         self._print(f"open {first.url}/ in a browser, or try these commands in a second terminal:")
         add, repair = "job add hi --every 3s --shell 'echo hi'", "job rollback billing/charge 1"
         for args in ("status", "job list", "job logs -f hello", add, repair):

@@ -18,6 +18,7 @@ from peercron.core.model.members import Role
 from peercron.daemon.host_node.other_members import Claims, OtherMembers, has_ended, is_in_use, old_members
 from peercron.daemon.host_node.placement import Member
 from peercron.errors import ProposalError
+from peercron.host.file_status import exists
 from peercron.node import Node, NodeApi
 
 #: Pause between two steps, and the timeout of a request to the cluster.
@@ -85,7 +86,7 @@ class Migration:
                 return f"a node still uses {directory}"
             suffixes = itertools.chain([SUFFIX], (f"{SUFFIX}-{number}" for number in itertools.count(2)))
             names = (directory.with_name(f"{directory.name}.{suffix}") for suffix in suffixes)
-            kept = directory.rename(next(name for name in names if not name.exists()))
+            kept = directory.rename(next(name for name in names if not exists(name)))
             reason = "this host now has one node, which has all data but the outputs of old runs; you may delete it"
             log.warning("member_retired", extra={"directory": str(kept), "reason": reason})
         return ""

@@ -22,6 +22,7 @@ from typing import Final
 from peercron.client.node_directory import is_locked, try_lock
 from peercron.daemon.host_node.placement import Member, read_member
 from peercron.host import parent_process
+from peercron.host.file_status import exists
 
 #: `node.membership.rejoin.ENDED`. That module is too slow to import before the node has an address.
 ENDED: Final = "membership-ended"
@@ -59,7 +60,7 @@ def is_in_use(directory: Path) -> bool:
 
 def has_ended(directory: Path) -> bool:
     """Return whether the directory's node knows that it is no member any more."""
-    return (directory / ENDED).exists()
+    return exists(directory / ENDED)
 
 
 def old_members(own: Path) -> dict[Path, Member]:

@@ -14,6 +14,7 @@ from typing import Final
 from peercron.client.node_directory import NodeRecord, reserve_port
 from peercron.embedded.node_spec import NodeSpec, variable_of
 from peercron.embedded.peers import HTTP_OFFSET
+from peercron.host.file_status import exists
 from peercron.net.address import beside, is_local, is_loopback, join_address, own_address, split_address
 
 #: Without `peers`, the node tries this many ports. They stay below the first HTTP port.
@@ -60,8 +61,8 @@ def directory_of(folder: Path, spec: NodeSpec, address: str) -> Path:
 def own_directory(folder: Path, spec: NodeSpec, first: str, last: NodeRecord) -> Path:
     """Return the node's directory. The cluster of one host keeps its data when its ports or its `peers` change."""
     named = directory_of(folder, spec, first)
-    if spec["is_one_host"] and last.directory and not named.exists():
-        return folder / last.directory if (folder / last.directory).exists() else named
+    if spec["is_one_host"] and last.directory and not exists(named):
+        return folder / last.directory if exists(folder / last.directory) else named
     return named
 
 

@@ -20,6 +20,7 @@ from peercron.execution.constants import OUTPUT_FILES_MAX, OUTPUT_PRUNE_EVERY
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule
 from peercron.execution.output_retention import prune
 from peercron.execution.process_attempts import file_stem
+from peercron.host.file_status import is_file
 from peercron.jobspec.schema import JOB_KEYS
 from peercron.text.decoding import without_surrogates
 
@@ -121,7 +122,7 @@ class InProcessExecutor:
 
     def log_path(self, run_id: str, token: int) -> Path | None:
         path = self._output(run_id, token)
-        return path if path.is_file() and path.stat().st_size else None
+        return path if is_file(path) and path.stat().st_size else None
 
     def _output(self, run_id: str, token: int) -> Path:
         return self._outputs / f"{file_stem(run_id, token)}.log"

@@ -13,6 +13,7 @@ from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.execution.output import split_tail
 from peercron.execution.output_copies import SUFFIX, archive_path
+from peercron.host.file_status import is_file
 from peercron.http.interfaces import OUTPUT_COPIES, node_of
 from peercron.units import counted
 
@@ -48,7 +49,7 @@ def output_path(request: web.Request, run: Run, token: int) -> Path | None:
     if path is not None or node.settings.archive is None:
         return path
     archived = archive_path(node.settings.archive, run, token)
-    return archived if archived.is_file() else None
+    return archived if is_file(archived) else None
 
 
 def is_cut(attempt: Attempt) -> bool:

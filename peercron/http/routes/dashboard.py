@@ -14,6 +14,7 @@ from aiohttp import web
 
 from peercron.api import dashboard as api
 from peercron.api.endpoint import NoQuery
+from peercron.host.file_status import is_dir
 from peercron.http.endpoints import serves_response
 from peercron.http.errors import BadRequest
 from peercron.http.response import cacheable_response, content_etag
@@ -77,7 +78,7 @@ def _read_files() -> dict[str, DashboardFile]:
     root = resources.files("peercron.http").joinpath("ui")
     paths = {path.name: path for path in root.iterdir()}
     for folder in root.iterdir():
-        if folder.is_dir():
+        if is_dir(folder):
             paths |= {f"{folder.name}/{path.name}": path for path in folder.iterdir()}
     files = {}
     for name, path in paths.items():
