@@ -82,7 +82,7 @@ raise SystemExit(sys.argv[2])
 @pytest.mark.processes
 def test_a_program_that_exits_releases_its_locks(url: str) -> None:
     with SyncClient(url) as client:
-        program = [sys.executable, "-W", "error", "-c", ENDS, url, "its exit message"]
+        program = [sys.executable, "-W", "error", "-W", "ignore:This process", "-c", ENDS, url, "its exit message"]
         result = subprocess.run(program, capture_output=True, text=True, timeout=30, check=False)
         assert (result.returncode, result.stderr) == (1, "its exit message\n")
         with client.lock("db", wait=0), client.lock("other", wait=0):

@@ -88,7 +88,6 @@ def test_a_node_is_refused_where_gevent_has_replaced_the_threads(monkeypatch: py
 
 
 @pytest.mark.processes
-@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 def test_a_forked_process_has_a_client_of_its_own_and_leaves_the_node_alone() -> None:
     handle = NodeInThread(FakeNode)
     handle.start()
@@ -109,7 +108,6 @@ def test_a_forked_process_has_a_client_of_its_own_and_leaves_the_node_alone() ->
 
 
 @pytest.mark.processes
-@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 def test_the_workers_of_a_preloading_master_have_nodes_and_the_master_has_none(monkeypatch: pytest.MonkeyPatch) -> None:
     master = os.getpid()
     monkeypatch.setattr(server_processes, "is_master", lambda: os.getpid() == master)

@@ -108,7 +108,6 @@ def test_the_socket_is_private_and_works_with_a_long_path(tmp_path) -> None:
 
 
 @pytest.mark.processes
-@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 def test_a_forked_child_does_not_keep_its_parent_attached() -> None:
     ours, theirs = socket.socketpair()
     release_read, release_write = os.pipe()

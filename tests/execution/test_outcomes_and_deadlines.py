@@ -205,7 +205,6 @@ def test_a_lease_that_was_never_set_has_ended() -> None:
 
 
 @pytest.mark.processes
-@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 def test_processes_that_were_forked_before_see_a_new_lease() -> None:
     shared, (read, write) = Lease(), os.pipe()
     child = os.fork()
