@@ -9,14 +9,15 @@ import importlib
 import os
 import runpy
 import select
+import shutil
 import signal
 import socket
 import sys
 import time
 
 LIBRARIES = """
-aiohttp.web click concurrent.futures.process concurrent.futures.thread croniter ctypes dateutil.tz dotenv getpass
-logging.handlers msgspec multiprocessing prometheus_client rich.console smtplib sqlite3 uuid zoneinfo
+aiohttp.web click concurrent.futures.process concurrent.futures.thread croniter ctypes.util dateutil.tz dotenv
+getpass logging.handlers msgspec multiprocessing prometheus_client rich.console smtplib sqlite3 uuid zoneinfo
 """
 MODULES = "fcntl grp pty pwd resource syslog termios tty uvloop"
 NAMES = {
@@ -55,7 +56,11 @@ def become(platform):
     for name in (LIBRARIES + os.environ.get("LIBRARIES", "")).split():
         importlib.import_module(name)
     sys.modules["zoneinfo"].ZoneInfo("UTC")
-    asyncio.get_event_loop_policy()
+    asyncio.new_event_loop().close()  # asyncio chooses its kind of loop by `sys.platform` on the first use
+    if hasattr(os, "process_cpu_count"):
+        os.process_cpu_count = os.cpu_count  # as `os` defines it where `sched_getaffinity` is missing
+    os.supports_dir_fd.clear()
+    importlib.reload(shutil)  # now it chooses the `rmtree` of Windows, which needs no `O_NONBLOCK`
     pair, family = socket.socketpair, socket.AF_UNIX
     socket.socketpair = lambda: pair(family)  # Windows has its own
     selector = sys.modules["selectors"].SelectSelector

@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 import sys
+from collections.abc import Callable
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -12,6 +13,8 @@ from tests.system.processes import wait_for
 ROOT = Path(__file__).parents[2]
 PATIENCE_S = 60.0
 WARNING = "is a scheduler for development"
+#: The program outlives its scheduler and the scheduler's tasks, so only these lines of the log tell of their death.
+CRASH = re.compile(r"its scheduler has failed|\btask_failed\b|\bbackground_action_failed\b")
 
 
 def examples(page: str) -> list[tuple[str, str]]:
@@ -35,11 +38,17 @@ class Program:
         return self._log.read_text(encoding="utf-8")
 
     def wait_for(self, text: str, times: int = 1) -> None:
-        def is_over():
-            return self.process.poll() is not None or self.output.count(text) >= times
-
-        wait_for(is_over, text, PATIENCE_S)
+        self._wait_until(lambda: self.output.count(text) >= times, text)
         assert self.output.count(text) >= times, self.output
+
+    def wait_for_exit(self, code: int = 0) -> None:
+        self._wait_until(lambda: False, "the end of the program")
+        assert self.process.returncode == code, self.output
+
+    def _wait_until(self, condition: Callable[[], bool], what: str) -> None:
+        """Return when `condition` holds or the program has ended; fail as soon as the program logs a crash."""
+        wait_for(lambda: self.process.poll() is not None or CRASH.search(self.output) or condition(), what, PATIENCE_S)
+        assert not CRASH.search(self.output), self.output
 
 
 @contextmanager
@@ -61,5 +70,5 @@ def started(platform: str, folder: Path, *arguments: str, libraries: str = "", *
 
 def run(platform: str, folder: Path, *arguments: str, code: int = 0, **more: str) -> str:
     with started(platform, folder, *arguments, **more) as program:
-        assert program.process.wait(PATIENCE_S) == code, program.output
+        program.wait_for_exit(code)
         return program.output

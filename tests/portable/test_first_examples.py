@@ -88,7 +88,7 @@ def test_the_example_for_users_of_celery_gets_its_results(platform, tmp_path):
     with started(platform, tmp_path, files[1][0]) as program:
         program.wait_for("sent to ann@shop.example")
         if platform == "darwin":  # the second call has a delay
-            assert program.process.wait(60) == 0
+            program.wait_for_exit()
             assert "sent to bob@shop.example" in program.output
     check(program.output)
 
