@@ -47,6 +47,12 @@ RETRYABLE: Final = frozenset({"no_leader", "busy", "stale_session", "locked"})
 RETRY_AFTER_S: Final = "1"
 #: HTTP status -> error code, for errors that aiohttp raises.
 _CODES_OF_AIOHTTP: Final = {404: "not_found", 405: "method_not_allowed", 413: "too_large"}
+#: Python 3.13 has renamed these statuses. A node's answers must not depend on its Python.
+_TITLES: Final = {413: "Request Entity Too Large", 422: "Unprocessable Entity"}
+
+
+def title_of(status: int) -> str:
+    return _TITLES.get(status) or HTTPStatus(status).phrase
 
 
 class BadRequest(PeercronError):
@@ -161,7 +167,7 @@ def problem_response(
     """
     body = {
         "type": f"urn:peercron:problem:{code}",
-        "title": HTTPStatus(status).phrase,
+        "title": title_of(status),
         "status": int(status),
         "detail": detail,
         "instance": request.path,

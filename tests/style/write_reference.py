@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 import tempfile
 from collections.abc import Iterable, Iterator
-from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +20,7 @@ from peercron.config.fields import FIELDS
 from peercron.config.settings import load
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_statistics import Statistics
+from peercron.http.errors import title_of
 from peercron.http.openapi.errors import STATUSES, codes_of
 from peercron.http.openapi.tags import TAG_OF
 from peercron.http.routes.metrics import MetricsRegistry
@@ -227,7 +227,7 @@ def http() -> Iterator[str]:
     yield "### Errors\n"
     yield table(
         ("status", "meaning", "`code`"),
-        ((str(status), HTTPStatus(status).phrase, code(*codes_of(status))) for status in STATUSES),
+        ((str(status), title_of(status), code(*codes_of(status))) for status in STATUSES),
     )
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import inspect
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from http import HTTPStatus
 from types import UnionType
 from typing import Any, Final, Union, get_args, get_origin
 
@@ -15,6 +14,7 @@ from peercron.api.endpoint import JSON, PATH_PARAMETER, Content, Endpoint
 from peercron.api.parameters import PATH
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope
 from peercron.http.auth import RUN_SCOPES
+from peercron.http.errors import title_of
 from peercron.http.openapi import tags
 from peercron.http.openapi.docstrings import field_descriptions, sentences
 from peercron.http.openapi.errors import STATUSES, Problem, refusals_of, response_of
@@ -157,7 +157,7 @@ class _DocumentWriter:
         return self.schemas[json_type]
 
     def _response(self, status: int, content: Content) -> Schema:
-        entry = {"description": content.description or HTTPStatus(status).phrase, "headers": _headers(*content.headers)}
+        entry = {"description": content.description or title_of(status), "headers": _headers(*content.headers)}
         found = self._content(content)
         return entry | ({"content": found} if found else {})
 

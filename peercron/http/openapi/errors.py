@@ -9,7 +9,7 @@ from msgspec import UNSET, Meta, UnsetType
 
 from peercron.api.endpoint import Endpoint
 from peercron.api.field_types import Count, JsonObject
-from peercron.http.errors import STATUS
+from peercron.http.errors import STATUS, title_of
 from peercron.http.openapi.operation import body_of
 
 #: HTTP status -> its error codes in addition to those in STATUS. The code `http` is the fallback for errors that
@@ -97,4 +97,4 @@ def refusals_of(route: Endpoint[Any, Any]) -> list[int]:
 def response_of(status: int) -> dict[str, Any]:
     """Return the description of the error response with this status, for the OpenAPI document."""
     codes = ", ".join(codes_of(status))
-    return {"description": f"{HTTPStatus(status).phrase}: {codes}"}
+    return {"description": f"{title_of(status)}: {codes}"}
