@@ -26,6 +26,7 @@ NODE_HEADER: Final = "Peercron-Index"
 NOT_HTTP: Final = "it is not an HTTP server; by default, the HTTP port of a node is its --peers port + 1000"
 CUT_OFF: Final = "the response was cut off"
 TIMED_OUT: Final = "timed out"
+CERTIFICATE_REFUSED: Final = "certificate is refused"
 #: Nodes send a heartbeat on a stream every five seconds. A stream that is silent for this long is dead.
 STREAM_SILENCE_S: Final = 15.0
 _SIGN_IN: Final = "it must let requests with a token through without asking them to sign in"
@@ -44,9 +45,12 @@ def more_informative(first: PeercronError, second: PeercronError) -> PeercronErr
     """Return the error that tells more about the request.
 
     Prefers OutcomeUnknown to all other errors, because the request may have been carried out. Prefers any other error
-    to Unreachable. Otherwise returns `second`, because it is newer.
+    to Unreachable, and a refused certificate to a timeout, because the deadline cuts off the last try. Otherwise
+    returns `second`, because it is newer.
     """
     if isinstance(first, OutcomeUnknown):
+        return first
+    if CERTIFICATE_REFUSED in str(first) and isinstance(second, Unreachable) and str(second).endswith(TIMED_OUT):
         return first
     return first if isinstance(second, Unreachable) and not isinstance(first, Unreachable) else second
 
@@ -136,7 +140,7 @@ def reason_of(error: BaseException) -> str:
 
 
 def _certificate_reason(error: ssl.SSLCertVerificationError) -> str:
-    reason = f"its TLS certificate is refused: {error.verify_message.rstrip('.')}"
+    reason = f"its TLS {CERTIFICATE_REFUSED}: {error.verify_message.rstrip('.')}"
     is_unknown = "issuer" in error.verify_message or "self-signed" in error.verify_message
     advice = "; name the file of the cluster's certificate authority with --cacert or PEERCRON_CACERT"
     return reason + advice if is_unknown else reason

@@ -26,6 +26,7 @@ from peercron.errors import Busy, Compacted, NoLeader, OutcomeUnknown, PeercronE
         (Unreachable("1"), Unreachable("2"), "2"),
         (Unreachable("1"), NoLeader("2"), "2"),
         (NoLeader("1"), Unreachable("2"), "1"),
+        (Unreachable("a: certificate is refused"), Unreachable("a: timed out"), "a: certificate is refused"),
         (NoLeader("1"), Busy("2"), "2"),
         (OutcomeUnknown("1"), Busy("2"), "1"),
     ],
