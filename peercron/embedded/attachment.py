@@ -34,6 +34,8 @@ from peercron.embedded.node_spec import NodeSpec
 Message = dict[str, Any]
 #: Pause between two tries to connect to a node or to start one, and the longer pause after an error.
 POLL_S, RETRY_S = 0.05, 1.0
+#: Longest wait for the exit of a node. One that was killed closes its connections before it frees its memory.
+EXIT_S: Final = 1.0
 #: After its node was replaced, a process leaves the start of the next one to the newer process for this long.
 YIELD_S: Final = 5.0
 #: How long `start` waits for the node's address. The process goes on trying afterwards.
@@ -123,6 +125,8 @@ class Attachment:
             if self._is_leaving:
                 return
             await asyncio.sleep(POLL_S)
+            if connection is not None:
+                await self._wait_for_own_node()
             self._check_own_node()
             try:
                 connection = self._connect()
@@ -132,6 +136,12 @@ class Attachment:
                     log.warning("this process cannot reach or start its node yet: %s", logged)
                 connection = None
                 await asyncio.sleep(RETRY_S)
+
+    async def _wait_for_own_node(self) -> None:
+        """Wait a moment for the end of a node that this process has started, so that its exit status is logged."""
+        until_s = self._loop.time() + EXIT_S
+        while self._starter.has_live_node and self._loop.time() < until_s:  # noqa: ASYNC110 - Popen has no event
+            await asyncio.sleep(POLL_S)
 
     def _check_own_node(self) -> None:
         if status := self._starter.exit_status():

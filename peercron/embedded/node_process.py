@@ -94,6 +94,11 @@ class NodeStarter:
             os.close(lock)
         return True
 
+    @property
+    def has_live_node(self) -> bool:
+        """Whether the last node that this process has started has not ended yet."""
+        return self._child is not None and self._child.poll() is None
+
     def exit_status(self) -> int | None:
         """Return, once, the exit status of the last node that this process has started. None: it has not ended."""
         _children[:] = [child for child in _children if child.poll() is None]
