@@ -95,7 +95,6 @@ def assert_once(app):
 
 @pytest.mark.parametrize("library", PROGRAMS)
 def test_two_processes_run_each_slot_once_and_survive_kills(tmp_path, library):
-    pytest.importorskip(library)
     with App(tmp_path) as app:
         where, processes = write(app, PROGRAMS[library]), []
         for _ in range(2):

@@ -111,8 +111,8 @@ def test_a_write_that_the_kept_voter_has_missed_survives_a_kill_at_each_step(app
     app.kill_all()
     assert not any(b"missed" in path.read_bytes() for path in (app.directories[0] / "log").iterdir())
 
-    steps = {
-        "the voters to run": lambda: all(map(is_in_use, app.directories)),
+    steps = {  # each condition stays true after its step, because a step may be over between two looks
+        "the voters to run": lambda: all(map(is_in_use, app.directories)) or app.retired(),
         "the first removal": lambda: 0 < len(app.roles()) < 3,
         "the second removal": lambda: len(app.roles()) == 1,
         "the first renaming": app.retired,
@@ -125,7 +125,7 @@ def test_a_write_that_the_kept_voter_has_missed_survives_a_kill_at_each_step(app
         app.start()
         until(lambda: len(app.retired()) == 2 and acknowledged, "the end of the migration")
     assert app.missing({"before", "missed", *acknowledged}) == []
-    assert app.roles() == ["voter"]
+    until(lambda: app.roles() == ["voter"], "one member")
     assert all(json.loads((app.folder / name / "identity.json").read_bytes())["cluster"] for name in app.retired())
 
 
@@ -148,7 +148,7 @@ def test_a_rolling_upgrade_beside_processes_of_the_old_release_loses_no_write(ap
             until(lambda: len(acknowledged) > count + 2, "further writes")  # noqa: B023 - it is called at once
         until(lambda: len(app.retired()) == 3, "the end of the migration")
     assert app.missing(acknowledged) == []
-    assert app.roles() == ["voter"]
+    until(lambda: app.roles() == ["voter"], "one member")
     app.wait_for_slots()
     until(lambda: "beside the old in shop" in app.calls, "the call")
     (node,) = app.nodes()

@@ -156,10 +156,11 @@ def test_replacing_all_ephemeral_workers_loses_no_slot_and_leaves_no_row(tmp_pat
         assert not fleet.request("GET", "/v1/workers")["workers"]
         before = len(ledger())
         fleet.spawn("c", "--ephemeral")
-        wait_for(lambda: len(ledger()) >= before + 5, "further runs")
-        rows = ledger()[: before + 4]
-        slots = [row["slot"] // 1000 for row in rows]
-        assert ({row["outcome"] for row in rows}, slots) == ({"succeeded"}, [slots[0] + n for n in range(len(rows))])
+        # The runs that have waited start together, so they may end in any order.
+        due = [min(row["slot"] for row in ledger()) + 1_000 * n for n in range(before + 4)]
+        wait_for(lambda: {row["slot"] for row in ledger()} >= set(due), "an entry for each slot")
+        rows = sorted((row["slot"], row["outcome"]) for row in ledger() if row["slot"] <= due[-1])
+        assert rows == [(slot, "succeeded") for slot in due]
 
 
 def test_a_wrong_token_ends_the_worker_with_advice(tmp_path):
