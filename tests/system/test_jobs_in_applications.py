@@ -116,7 +116,8 @@ def test_a_new_users_job_has_the_objects_the_directory_and_the_log_of_the_progra
     (shop.code / "app.py").write_text(NEW_USER)
     shop.start(sys.executable, "app.py", cwd=shop.code)
     until(lambda: "ValueError: no carts\n" in shop.log.partition("Traceback")[2], "the traceback")
-    assert shop.log.startswith("set by main: 0\njob count failed (run ")
+    lines = [line for line in shop.log.splitlines(keepends=True) if " cluster_founded " not in line]
+    assert "".join(lines).startswith("set by main: 0\njob count failed (run ")
     assert 'app.py", line 8, in count' in shop.log
     assert not shop.class_processes()
 
