@@ -8,8 +8,6 @@ root=$PWD
 failed_steps=()
 #: More failures than this are no accident, so they are not repeated.
 REPEATS_MAX=10
-#: Tests with real processes mostly wait, so more of them run at a time than there are cores.
-WAITING_WORKERS=4
 
 fail() {
   echo ".ci/$script: $*" >&2

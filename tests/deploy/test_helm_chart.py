@@ -20,7 +20,7 @@ from tests.net.tls.certificate_authority import Authority
 from tests.system.netns import Network, unavailable_reason
 from tests.system.processes import wait_for
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(900), pytest.mark.xdist_group("kubernetes")]
+pytestmark = [pytest.mark.root, pytest.mark.timeout(900)]
 
 WORKERS = (
     "workers.batch.existingSecret=batch,workers.batch.replicas=2,"
@@ -209,6 +209,7 @@ def test_the_secret_and_the_founders_outlive_upgrades_and_the_release(release):
     assert release.plane.request("PATCH", f"{release.api}/secrets/peercron-secret", {"data": {"secret": ""}})[0] == 422
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("has_tls", [False, True], ids=["plain", "tls"])
 def test_the_pods_form_a_cluster_and_a_rolling_update_loses_and_doubles_no_slot(release, cluster, tmp_path, has_tls):
     values, pods = [], cluster.kubelet
@@ -247,6 +248,7 @@ def test_the_pods_form_a_cluster_and_a_rolling_update_loses_and_doubles_no_slot(
     assert [line for name in pods.pods for line in pods.log(name).splitlines() if '"settings"' in line] == []
 
 
+@pytest.mark.exhaustive
 def test_tls_is_turned_on_by_an_upgrade_and_deleting_all_pods(release, cluster, tmp_path):
     pods = cluster.kubelet
     release.apply()
@@ -262,6 +264,7 @@ def test_tls_is_turned_on_by_an_upgrade_and_deleting_all_pods(release, cluster, 
     assert "kept" in cluster.run("-o", "name", "job", "list")
 
 
+@pytest.mark.exhaustive
 def test_the_cluster_grows_shrinks_and_replaces_a_lost_volume(release, cluster):
     plane, pods = release.plane, cluster.kubelet
     release.apply()
@@ -292,6 +295,7 @@ def test_the_cluster_grows_shrinks_and_replaces_a_lost_volume(release, cluster):
     assert "kept" in cluster.run("-o", "name", "job", "list")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("has_tls", [False, True], ids=["insecure", "tls"])
 def test_workers_join_and_a_rolling_update_loses_no_slot_and_leaves_no_row(release, cluster, tmp_path, has_tls):
     values, pods = ["tls.existingSecret=certificate" if has_tls else "insecure=true"], cluster.kubelet

@@ -19,7 +19,7 @@ import pytest
 
 from tests.polling import until
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.root, pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 NAMESPACES = ("--pid", "--mount", "--net", "--ipc", "--uts", "--cgroup")

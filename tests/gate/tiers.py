@@ -44,7 +44,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     for tier, need in TIERS.items():
         config.addinivalue_line("markers", f"{tier}: {need}")
-    config.addinivalue_line("markers", f"{EXHAUSTIVE}: a further seed or a full size, which runs before a release")
+    config.addinivalue_line("markers", f"{EXHAUSTIVE}: too long for the gate, such as a further seed")
     config.pluginmanager.register(ProcessGuard())
 
 
@@ -71,6 +71,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
     config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
     items[:] = filter(is_selected, items)
+    if getattr(config, "workerinput", None) and config.getoption("maxschedchunk"):
+        items.sort(key=_allowed_s, reverse=True)  # tests are handed out one by one, so no long one must come last
+
+
+def _allowed_s(item: pytest.Item) -> float:
+    marker = item.get_closest_marker("timeout")
+    return marker.args[0] if marker else 0
 
 
 class ProcessGuard:

@@ -150,7 +150,10 @@ def get(address: str) -> bytes:
     return b""
 
 
-@pytest.mark.parametrize("server", SERVERS)
+# uWSGI needs a C compiler, so only `.ci/release` installs it.
+@pytest.mark.parametrize(
+    "server", [pytest.param(name, marks=[pytest.mark.exhaustive] * name.startswith("uwsgi")) for name in SERVERS]
+)
 def test_the_node_survives_a_reload_of_its_server_and_no_server_hangs(server, app) -> None:
     (address,) = free_addresses(1)
     command = SERVERS[server].format(address=address, port=address.rpartition(":")[2]).split()

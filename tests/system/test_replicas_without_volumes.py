@@ -7,6 +7,7 @@ import shutil
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -53,7 +54,8 @@ class Deployment:
     def kill(self, number):
         listed = subprocess.check_output([*namespace_command("")[:2], "pids", self.hosts[number].namespace])
         for pid in listed.split():
-            os.kill(int(pid), signal.SIGKILL)
+            with suppress(ProcessLookupError):  # it has ended with its parent
+                os.kill(int(pid), signal.SIGKILL)
         self.running.pop(number).wait()
         self._publish(self.running)
         shutil.rmtree(self.folder / str(number), ignore_errors=True)

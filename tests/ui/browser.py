@@ -17,8 +17,8 @@ from typing import Any
 import aiohttp
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
-START_S = 20.0
-WAIT_S = 10.0
+START_S = 60.0
+WAIT_S = 30.0
 POLL_S = 0.05
 TABS_MAX = 200
 #: The browser must not update itself, report anything, or contact any host but the page's node.

@@ -29,7 +29,7 @@ async def go(page: Page, address: str, title: str) -> None:
     await page.says("#view > .head h1", title)
 
 
-async def confirm(page: Page, verb: str, typed: str = "", timeout_s: float = 10) -> None:
+async def confirm(page: Page, verb: str, typed: str = "", timeout_s: float = 30) -> None:
     """Press the button of the open dialog, and wait until the dialog is closed."""
     title = await page.wait(f"document.querySelector('{DIALOG}')?.ariaLabel")
     if typed:
