@@ -198,6 +198,9 @@ class _Line:
             self._column, self._is_placed = column if is_absolute else 0, is_absolute
 
     def _leave_row(self) -> None:
-        if row := "".join(self._cells).rstrip(" "):
+        # Spaces at the end are dropped cell by cell, because `rstrip` would stop at a mark.
+        while self._cells and self._cells[-1].rpartition(_MARK)[2] in (" ", ""):
+            self._cells.pop()
+        if row := "".join(self._cells):
             self._rows.append(row)
         self._cells, self._column, self._is_placed = [], 0, False

@@ -2,7 +2,14 @@
 
 import pytest
 
-from peercron.core.terminal_text import last_shown_line, last_unindented_line
+from peercron.core.terminal_text import (
+    COLUMNS_MAX,
+    coloured_line,
+    last_shown_line,
+    last_unindented_line,
+    printed_text,
+    shown_line,
+)
 
 OUTPUTS = [
     "start\n\x1b[1;31mFATAL\x1b(B\x1b[m disk full\n",
@@ -20,3 +27,57 @@ def test_the_error_line_has_no_sequences_and_nothing_that_was_overwritten(output
 
 def test_a_coloured_frame_of_a_stack_trace_counts_as_indented():
     assert last_unindented_line("Error: no\n\x1b[90m    at main (a.js:1)\x1b[39m\n") == "Error: no"
+
+
+@pytest.mark.parametrize(
+    ("line", "shown"),
+    [
+        ("abc\b\bX", "aXc"),
+        ("a\b\b\bX", "X"),
+        ("ab\tc", "ab      c"),
+        ("abcdef\x1b[3GX", "abXdef"),
+        ("a\x1b[2Cb", "a  b"),
+        ("abcdef\x1b[2DX", "abcdXf"),
+        ("abcdef\x1b[3G\x1b[K", "ab"),
+        ("abcdef\x1b[3G\x1b[1K", "   def"),
+        ("abc\x1b[2KX", "   X"),
+        ("abcdef\x1b[2G\x1b[2X", "a  def"),
+        ("abcdef\x1b[2G\x1b[2P", "adef"),
+        ("abcdef\x1b[2G\x1b[2@", "a  bcdef"),
+        ("abc\x1b[2@d", "abcd"),
+        ("日本語\rabcd", "abcd語"),
+        ("e\u0301e\u0301\bX", "e\u0301X"),
+    ],
+)
+def test_the_cursor_moves_and_edits_within_a_row_as_on_a_terminal(line, shown):
+    assert shown_line(line) == shown
+
+
+@pytest.mark.parametrize("move", ["\v", "\f", "\x1bM", "\x1b[A", "\x1b[2;1H", f"\x1b[{COLUMNS_MAX}C"])
+def test_a_move_out_of_the_row_loses_nothing(move):
+    assert shown_line(f"first{move}\x1b[2Ksecond") == "first\nsecond"
+
+
+def test_a_row_that_a_terminal_would_have_wrapped_is_not_overwritten():
+    full = "x" * COLUMNS_MAX
+    assert shown_line(f"{full}\rab") == "ab" + full[2:]
+    assert shown_line(f"{full}x\rab") == f"{full}x\nab"
+    assert shown_line(f"{full}\r\x1b[@ab") == f" {full}\nab"
+
+
+def test_each_part_of_a_line_has_the_colours_from_when_it_was_written():
+    assert coloured_line("10 % done\r\x1b[31m20\x1b[m") == (["\x1b[31m", "\x1b[m"], [(1, "20"), (0, " % done")])
+    assert coloured_line("\x1b[2C\x1b[1m日本") == (["\x1b[1m"], [(0, "  "), (1, "日本")])
+    assert coloured_line("10 %\r20") == ([], [(0, "20 %")])
+
+
+@pytest.mark.parametrize(
+    ("line", "shown"),
+    [("\x1b[32mok\x1b[m   ", "ok"), ("\x1b[1m日  \vb", "日\nb"), ("\x1b[1m  \vb", "b"), ("\x1b[1m   ", "")],
+)
+def test_colours_do_not_change_the_text_of_a_row_that_ends_with_spaces(line, shown):
+    assert "".join(text for _, text in coloured_line(line)[1]) == shown_line(line) == shown
+
+
+def test_the_printed_text_keeps_what_was_overwritten():
+    assert printed_text("\x1b[31m10 %\r\x1b[K20\b\x07 %\tdone\x1b]0;title\x07\n") == "10 %\r20 %\tdone\n"
