@@ -47,3 +47,23 @@ def test_a_long_table_is_compared_key_by_key_under_its_header() -> None:
         '- H = "some value"',
         '+ H = "new"',
     ]
+
+
+@pytest.mark.parametrize(
+    ("after", "summary"),
+    [
+        ({}, "No key changed"),
+        ({"name": "b"}, "Moved from a"),
+        ({"name": "b", "shell": "false"}, "Moved from a and edited"),
+        ({"env": {"A": "1", "B": "2"}}, "Variables added"),
+    ],
+)
+def test_the_summary_tells_a_move_from_an_edit(after, summary):
+    assert compared({}, after).summary == summary
+
+
+def test_a_new_job_has_only_added_lines():
+    created = difference(None, read_job(BASE).definition)
+    assert created.summary == "Created"
+    assert '+ shell = "true"' in created.lines
+    assert {line[0] for line in created.lines} == {"+"}

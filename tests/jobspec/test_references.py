@@ -103,3 +103,31 @@ def test_plan_notes_text_that_is_not_replaced(job, begins):
 def test_the_summary_of_a_job_has_no_password():
     assert task_text(definition({"http": "http://ann:hunter2@a/"}).task) == "GET http://ann:***@a/"
     assert task_text(definition({"http": HTTP}).task) == "GET (URL from credential hook)"
+
+
+def test_mask_must_be_a_boolean():
+    with pytest.raises(ConfigError, match=r"env\.A\.mask: must be true or false"):
+        definition({"shell": "true", "env": {"A": {"file": "/a", "mask": "no"}}})
+
+
+@pytest.mark.parametrize(
+    ("job", "apart"),
+    [
+        ({"ping": {"env": "PING"}}, {"ping_reference": {"env": "PING"}}),
+        ({"http": {"url": "https://shop/"}}, {"http": {"url": "https://shop/"}}),
+        ({"http": {"url": {"env": "URL"}}}, {"http": {"url": "", "references": {"url": {"env": "URL"}}}}),
+    ],
+)
+def test_only_references_are_moved_out_of_the_keys_that_are_text(job, apart):
+    assert with_references_apart(job) == apart
+
+
+@pytest.mark.parametrize("references", [{"body": {"env": "A"}}, {"headers": "A"}, {"url": 1}])
+def test_references_apart_must_be_a_url_or_headers(references):
+    with pytest.raises(ConfigError, match=r"http\.references: must be a table with `url` or `headers`"):
+        definition({"http": {"url": "https://shop/", "references": references}})
+
+
+def test_the_mask_of_a_header_must_be_a_boolean():
+    with pytest.raises(ConfigError, match=r"\.mask: must be true or false"):
+        definition({"http": {"url": "https://shop/", "headers": {"Token": {"env": "A", "mask": "no"}}}})
