@@ -12,7 +12,7 @@ from peercron.core.limits import QUEUED_SLOTS_MAX
 from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.queries.runs import entries_of
-from tests.core.builders import NOW, SECOND, cluster, done, finished, fired, job, only_run, put, refused
+from tests.core.builders import NOW, SECOND, cluster, done, finished, fired, job, only_run, place, put, refused
 from tests.core.invariants import violations
 
 PAST = tuple(NOW - n * SECOND for n in (3, 2, 1))
@@ -99,3 +99,15 @@ def test_a_backfill_can_fill_the_queue_of_the_job() -> None:
         assert done(state, Backfill("default/job", tuple(range(first, last)))).value == last - first
     assert len(state.runs) == QUEUED_SLOTS_MAX + 1, "the first run is running, and all others wait"
     assert refused(state, Backfill("default/job", (NOW,))) is Refusal.LIMIT
+
+
+def test_slots_that_were_taken_up_since_they_were_judged_get_no_second_run() -> None:
+    state = cluster("a")
+    put(state)
+    request = Backfill("default/job", (1_000,), judged_index=state.index)
+    assert done(state, request).value == 1
+    assert done(state, request).value == 0
+    place(state)
+    done(state, finished(only_run(state)))
+    assert done(state, request).value == 0
+    assert done(state, Backfill("default/job", (1_000,), judged_index=state.index)).value == 1

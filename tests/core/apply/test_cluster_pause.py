@@ -2,14 +2,31 @@
 
 from __future__ import annotations
 
+import pytest
+
+from peercron.core.command_result import Refusal
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.core.commands.jobs import PauseJob, ResumeJob
 from peercron.core.commands.runs import RunJob
+from peercron.core.limits import PAUSE_MS_MAX
 from peercron.core.model.policies import Mode
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.reasons import words
 from peercron.core.reconciler.slice_mode import plan_of
-from tests.core.builders import NOW, SECOND, cluster, done, entries, finished, fired, job, only_run, outcomes, put
+from tests.core.builders import (
+    NOW,
+    SECOND,
+    cluster,
+    done,
+    entries,
+    finished,
+    fired,
+    job,
+    only_run,
+    outcomes,
+    put,
+    refused,
+)
 
 
 def test_slots_of_a_pause_are_skipped_with_the_reason() -> None:
@@ -72,3 +89,10 @@ def test_nodes_with_slices_are_notified_of_the_pause() -> None:
     plan = plan_of(state, uid)
     assert plan is not None
     assert (plan.job.paused, plan.cursor.paused_through_ms) == (False, NOW + SECOND)
+
+
+@pytest.mark.parametrize("until_ms", [NOW - 1, NOW, NOW + PAUSE_MS_MAX + 1])
+def test_a_pause_must_end_in_the_near_future(until_ms) -> None:
+    state = cluster("a")
+    assert refused(state, PauseCluster(until_ms=until_ms), NOW) is Refusal.INVALID
+    assert not state.paused

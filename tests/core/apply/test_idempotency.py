@@ -7,14 +7,16 @@ from dataclasses import replace
 import pytest
 
 from peercron.core.apply import apply_proposal, idempotency
+from peercron.core.apply.idempotency import answer_once
 from peercron.core.cluster_state import ClusterState
-from peercron.core.command_result import Done, Refusal, Verdict
+from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands import Proposal
+from peercron.core.commands.external_triggers import CallHook
 from peercron.core.commands.shared_state import IncrKey, PutKey
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.idempotency import Once
 from peercron.core.model.shared_state import Key
-from tests.core.builders import NOW, cluster, code
+from tests.core.builders import NOW, SECOND, cluster, code, entries, fired, only_run, put
 
 REQUEST = Once("abc", b"12345678")
 
@@ -97,3 +99,28 @@ def test_older_feature_levels_keep_no_results() -> None:
 
 def test_the_longest_key_and_digest_are_accepted() -> None:
     assert isinstance(propose(cluster("a"), 1, known=Once("x" * NAME_LENGTH_MAX, bytes(32))), Done)
+
+
+@pytest.mark.parametrize(("code", "is_kept"), [(Refusal.LIMIT, False), (Refusal.INTERNAL, True)])
+def test_a_refused_webhook_call_uses_up_its_key_only_after_a_bug(code, is_kept) -> None:
+    state = cluster("a")
+    first, second = refuse(state.index, code, "no_job", "default/job"), Done(state.index, "1/m9")
+    assert answer_once(state, Once("key", b"x"), CallHook("default/job"), lambda: first) == first
+    assert answer_once(state, Once("key", b"x"), CallHook("default/job"), lambda: second) == (
+        first if is_kept else second
+    )
+
+
+def test_a_webhook_call_uses_up_its_key_only_if_its_run_was_not_skipped() -> None:
+    state = cluster("a")
+    put(state)
+    fired(state, NOW + SECOND)
+    fired(state, NOW + 2 * SECOND)
+    skipped, started = entries(state)[NOW + 2 * SECOND].run_id, only_run(state).id
+    answers = [
+        answer_once(
+            state, Once("key", b"x"), CallHook("default/job"), lambda run_id=run_id: Done(state.index, run_id)
+        ).value
+        for run_id in (skipped, started, "another")
+    ]
+    assert answers == [skipped, started, started]

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from peercron.core.commands.runs import RunJob
-from peercron.core.doctor.alerts import of_channels, of_missing_channels, of_problems
+from peercron.core.doctor.alerts import DROP_SHOWN_MS, of_channels, of_missing_channels, of_problems
 from peercron.core.doctor.finding import warning
 from peercron.core.model.alerts import Channel, ChannelKind, Notice, NoticeKind, Problem, ProblemKind
 from peercron.core.model.policies import Notify
@@ -87,3 +87,19 @@ def test_a_channel_that_jobs_use_must_exist() -> None:
         ("channel chat", "this channel does not exist, so alerts about x and 2 more jobs are not sent there"),
         ("channel ops", "this channel does not exist, so alerts about y are not sent there"),
     ]
+
+
+def test_a_dropped_alert_is_reported_for_some_days() -> None:
+    state = cluster("a")
+    state.channels["mail"] = Channel(ChannelKind.MAIL, "a@b.example", dropped=2, dropped_ms=NOW, drop_reason="why")
+    (finding,) = of_channels(state, LATER)
+    assert (finding.check, finding.where) == ("alerts_dropped", "channel mail")
+    assert finding.what == "an alert was dropped 1h 0m ago (2 notices in all): why"
+    assert list(of_channels(state, NOW + DROP_SHOWN_MS)) == []
+
+
+def test_a_flapping_job_points_to_its_run() -> None:
+    state = cluster("a")
+    put(state)
+    (finding,) = of_problems(state, [Problem(ProblemKind.FLAPPING, "default/job", NOW, NOW, 1, "1/5")], "a", LATER)
+    assert (finding.check, finding.advice) == ("job_flapping", "peercron run show 1/5")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta
 
 import pytest
@@ -11,7 +12,7 @@ from peercron.core.commands.calendars import SetCalendar
 from peercron.core.doctor.calendars import calendar_trouble
 from peercron.core.doctor.finding import Severity
 from peercron.core.model.jobs import Job
-from peercron.core.model.triggers import CronTrigger, EveryTrigger
+from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger
 from peercron.core.schedule.calendars import WEEKDAYS, left_out, next_included_slot
 from peercron.core.schedule.slots import slots_between
 from peercron.core.views.json_rows import upcoming_slot
@@ -89,3 +90,9 @@ def test_the_search_finds_the_same_slot_as_a_look_at_every_slot(seed):
         expected = next((slot for slot in slots if slot > after_ms and slot not in excluded), None)
         found = next_included_slot(job, calendars, after_ms)
         assert found == expected or (expected is None and (found is None or found > slots[-1]))
+
+
+@pytest.mark.parametrize("trigger", [AtTrigger(FRIDAY - DAY), CronTrigger("0 2 * * *", "No/Where")])
+def test_calendars_are_not_blamed_if_the_trigger_gives_no_slot(trigger):
+    state, job = with_calendar(("2026-12-01..2026-12-24",), "include")
+    assert calendar_trouble(state, replace(job, definition=replace(job.definition, trigger=trigger)), FRIDAY) is None

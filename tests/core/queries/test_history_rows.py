@@ -8,12 +8,20 @@ from typing import Any
 import pytest
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
+from peercron.core.commands.jobs import DeleteJob, MoveJob, PauseJob, ResumeJob
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState, Shard
 from peercron.core.model.triggers import EveryTrigger
-from peercron.core.queries.history_rows import LAST_LINE_LENGTH_MAX, known_rows, row_of_entry, row_of_run
+from peercron.core.queries.history_rows import (
+    LAST_LINE_LENGTH_MAX,
+    known_moves,
+    known_rows,
+    marks_of_node,
+    row_of_entry,
+    row_of_run,
+)
 from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, fired, job, only_run, put
+from tests.core.worker_builders import with_workers
 
 FIRST = Attempt(1, "id-a", 1, 5, AttemptState.LOST, NOW, cpu_ms=10, peak_bytes=900)
 SECOND_ONE = Attempt(
@@ -143,3 +151,17 @@ def test_the_rows_of_a_deleted_job_keep_its_name() -> None:
     assert job(state).uid == uid
     done(state, DeleteJob("default/job"))
     assert {row.job_key for row in known_rows(state, uid, 0, NOW + HOUR, kept=99)[0]} == {"default/job"}
+
+
+def test_a_moved_job_has_a_move_from_its_former_key() -> None:
+    state = cluster("a")
+    uid = put(state).uid
+    assert known_moves(state, uid) == known_moves(state, "unknown") == []
+    done(state, MoveJob("default/job", "default", "new"), NOW + HOUR)
+    (move,) = known_moves(state, uid)
+    assert (move.at_ms, move.job_uid, move.old_key, move.key) == (NOW + HOUR, uid, "default/job", "default/new")
+
+
+def test_the_runs_of_a_worker_are_also_found_by_its_group() -> None:
+    state = with_workers("w")
+    assert [marks_of_node(state, name) for name in ("w", "a", "")] == [("w", "@web"), ("a",), ()]

@@ -34,6 +34,8 @@ from peercron.core.model.triggers import (
 )
 from peercron.core.views.explain import explain
 from tests.core.builders import NOW, SECOND, cluster, done, finished, fired, job, only_run, place, put
+from tests.core.test_application_jobs import declare, scheduler
+from tests.core.worker_builders import with_workers
 
 
 def why(state: ClusterState, name: str = "job") -> str:
@@ -299,3 +301,26 @@ def test_a_job_waits_only_in_flows_to_which_it_belongs() -> None:
     assert "newer flows" not in why(state, "after_x")
     done(state, finished(only_run(state, "x")))
     assert "in the flow" not in why(state, "after_x"), "the run of after_x has started"
+
+
+def test_an_application_job_is_explained_by_its_scheduler() -> None:
+    state = cluster("a")
+    declare(state, scheduler(state))
+    row = job(state)
+    runs = "a scheduler inside the application runs shop:report (hourly)"
+    found = explain(state, row)
+    assert (found["why"][0], found["topics"], found["nodes"]) == (runs, ["application"] * 2, [])
+    assert found["why"][1].startswith("the next slot is 1970-01-01")
+    state.cursors[row.uid] = replace(state.cursors[row.uid], next_ms=-1)
+    state.schedulers.clear()
+    assert explain(state, row)["why"] == [
+        runs,
+        "the job has no more slots, or the application has removed it",
+        "no scheduler of the application is running",
+    ]
+
+
+def test_a_group_without_workers_is_named() -> None:
+    state = with_workers()
+    why = explain(state, put(state, workers=("web",)))["why"]
+    assert "no node can run the job now: group web has no workers; see `peercron worker list`" in why

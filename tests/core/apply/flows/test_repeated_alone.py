@@ -8,13 +8,14 @@ from itertools import pairwise
 import pytest
 
 from peercron.core.commands.runs import RetryFlow, RunJob
+from peercron.core.model.joins import UpstreamEnd
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.queries.joins import results_of_night
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.views.flow_repairs import repair_of_slot
 from tests.core.apply.alerts.watched_cluster import FAILED, MINUTE, SUCCEEDED, WatchedCluster
-from tests.core.builders import NOW, finished, job
+from tests.core.builders import NOW, done, finished, job
 
 
 def chain(*names: str) -> WatchedCluster:
@@ -112,3 +113,20 @@ def test_a_join_stays_a_problem_and_its_retry_gets_the_new_result() -> None:
     }
     shop.end(SUCCEEDED, "invoice")
     assert (shop.open(), shop.state.runs) == ([], {})
+
+
+def test_a_join_that_has_not_paired_the_failure_yet_gets_the_success_instead() -> None:
+    shop = chain("job", "load")
+    shop.put("other")
+    shop.put("join", trigger=ManualTrigger(), after=("default/job", "default/other"))
+    failed = shop.slot(FAILED)
+    uid = job(shop.state, "join").uid
+    other = UpstreamEnd("default/other", NOW, "9/1", RunState.FAILED)
+    shop.state.upstream_ends[uid] = (
+        UpstreamEnd("default/job", NOW + MINUTE, failed, RunState.FAILED, is_new=False),
+        other,
+    )
+    run_id = done(shop.state, RunJob("default/job", again=failed, alone=True), shop.now_ms).value
+    done(shop.state, finished(shop.state.runs[run_id]), shop.now_ms)
+    end, kept = shop.state.upstream_ends[uid]
+    assert (end.run_id, end.state, end.is_new, kept) == (run_id, RunState.SUCCEEDED, False, other)
