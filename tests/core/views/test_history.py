@@ -60,3 +60,7 @@ def test_a_dropped_run_is_restored_from_its_row_without_its_attempts() -> None:
         reason="exit code 1",
         flow="1/1",
     )
+
+
+def test_the_view_has_the_revision_number_of_a_row_that_knows_it() -> None:
+    assert history_view(replace(ROW, revision_number=3), NOW)["revision_number"] == 3

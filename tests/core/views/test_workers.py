@@ -10,21 +10,23 @@ import pytest
 from peercron.alerts.details import Context
 from peercron.alerts.message import message_of
 from peercron.core.commands.alerts import SetChannel
-from peercron.core.commands.members import DrainMember
+from peercron.core.commands.members import DrainMember, StopSession
 from peercron.core.commands.runs import ExtendAttempt
 from peercron.core.commands.workers import RemoveWorker
 from peercron.core.doctor.jobs import of_full_nodes, of_job
 from peercron.core.doctor.workers import TOKEN_NOTICE_MS, of_group
+from peercron.core.feature_level import LEVEL
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.policies import Mode, Notify
 from peercron.core.model.runs import AttemptState
 from peercron.core.queries.history_rows import named_nodes, row_of_run
 from peercron.core.queries.packed_runs import outcome_and_times
 from peercron.core.views.explain import explain
-from peercron.core.views.json_rows import run_view
+from peercron.core.views.history import history_view
+from peercron.core.views.json_rows import instant, run_view
 from peercron.core.views.schedule_simulator import simulate, simulated_cluster
 from peercron.core.views.shard_lines import group_lines
-from peercron.core.views.workers import worker_summary
+from peercron.core.views.workers import missed_workers, state_of, worker_summary, worker_view
 from peercron.metrics.workers import worker_metrics
 from tests.core.builders import (
     NOW,
@@ -201,3 +203,48 @@ def test_a_misspelt_or_missing_group_is_pointed_out():
     for each, groups, is_told in ((state, (), True), (state, ("web",), False), (with_workers(), (), False)):
         why = explain(each, put(each, workers=groups))["why"]
         assert any("only on members" in sentence for sentence in why) == is_told
+
+
+def test_the_history_counts_the_nodes_that_a_row_does_not_name(patched):
+    state, run, _ = patched
+    view = history_view(row_of_run(state, run), NOW)
+    assert (len(view["nodes"]), view["more_nodes"]) == (32, 1997 - 32)
+
+
+def test_a_worker_is_stopped_after_an_orderly_end_and_lost_after_any_other():
+    state = with_workers("w1", "w2")
+    assert state_of(state.workers["w1.1"]) == "online"
+    done(state, StopSession("w1.1", 1))
+    assert state_of(state.workers["w1.1"]) == "stopping"
+    done(state, expiry(state, "w1.1"))
+    done(state, expiry(state, "w2.1"), NOW + SECOND)
+    assert state_of(state.workers["w1.1"]) == "stopped"
+    assert [worker.info.name for worker in missed_workers(state, "web")] == ["w2"]
+    lost = worker_view(state, state.workers["w2.1"])
+    assert (lost["state"], lost["since"]) == ("lost", instant(NOW + SECOND))
+    assert state_of(replace(state.workers["w2.1"], removed=True)) == "removed"
+
+
+def test_the_view_of_a_worker_has_its_facts_and_its_load():
+    state = with_workers("w", runs_max=4, dc="east", tags=(("disk", "ssd"),), version="1.0")
+    run_on_workers(state)
+    done(state, DrainMember("w.1", drained=True))
+    assert worker_view(state, state.workers["w.1"]) == {
+        "name": "w",
+        "id": "w.1",
+        "group": "web",
+        "state": "online",
+        "drained": True,
+        "ephemeral": False,
+        "since": instant(NOW),
+        "running": 1,
+        "disconnected": 0,
+        "runs_max": 4,
+        "dc": "east",
+        "tags": {"disk": "ssd"},
+        "version": "1.0",
+        "level": LEVEL,
+        "session": 1,
+        "lease_ms": 15_000,
+        "token": "web-hosts",
+    }
