@@ -14,7 +14,6 @@ from aiohttp import web
 
 from peercron.api import dashboard as api
 from peercron.api.endpoint import NoQuery
-from peercron.host.file_status import is_dir
 from peercron.http.endpoints import serves_response
 from peercron.http.errors import BadRequest
 from peercron.http.response import cacheable_response, content_etag
@@ -77,9 +76,9 @@ def without_comments(script: bytes) -> bytes:
 def _read_files() -> dict[str, DashboardFile]:
     root = resources.files("peercron.http").joinpath("ui")
     paths = {path.name: path for path in root.iterdir()}
-    for folder in root.iterdir():
-        if is_dir(folder):
-            paths |= {f"{folder.name}/{path.name}": path for path in folder.iterdir()}
+    for entry in root.iterdir():
+        if entry.is_dir():
+            paths |= {f"{entry.name}/{path.name}": path for path in entry.iterdir()}
     files = {}
     for name, path in paths.items():
         content_type = api.CONTENT_TYPES.get(name.rpartition(".")[2])
