@@ -31,6 +31,6 @@ def test_any_other_error_is_raised(tmp_path, check):
 
 
 def test_the_source_does_not_use_the_methods_of_path_that_hide_errors():
-    method = re.compile(r"(?<!\bentry)\.(exists|is_file|is_dir)\(\)")  # an entry of a listed folder is known to be there
+    method = re.compile(r"(?<!\bentry)\.(exists|is_file|is_dir)\(\)")  # an entry of a listed folder is there
     sources = Path(peercron.__file__).parent.rglob("*.py")
     assert [path for path in sources if method.search(path.read_text(encoding="utf-8"))] == []
