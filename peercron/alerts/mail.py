@@ -12,7 +12,7 @@ from collections.abc import Container, Sequence
 from dataclasses import dataclass, field, replace
 from email.message import EmailMessage
 from email.policy import SMTP
-from email.utils import formataddr, formatdate, parseaddr
+from email.utils import formataddr, formatdate, unquote
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -34,6 +34,10 @@ ERROR_BYTES_MAX: Final = 1_000
 
 #: An address, or the name of a local user.
 _ADDRESS: Final = re.compile(r"[^\s@,<>\"]+@(?:[^\s@,<>\"\[\]]+|\[[\w.:]+\])|[\w.-]+")
+#: A sender: `NAME <ADDRESS>` or `ADDRESS`, and perhaps `(COMMENT)`.
+_SENDER: Final = re.compile(r"(?:(?P<name>.*)<(?P<enclosed>[^<>]*)>|(?P<bare>[^(]*))\s*(?:\((?P<comment>.*)\))?")
+#: The address of a sender. It may be empty, as in `<>`, which asks for no bounces.
+_SENDER_ADDRESS: Final = re.compile(r'(?:(?:"[^"]*"|[^\s@,<>"]+)(?:@[^\s@,<>"]+)?)?')
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +87,7 @@ def send_mail(
     if (wrong := invalid_address(",".join(given))) is not None:
         raise NotSent(f"invalid address: {wrong!r} is not like ops@example.org")
     try:
-        name, sender = parseaddr(settings.sender)
+        name, sender = _name_and_address(settings.sender)
         sender, receivers = _with_ascii_domain(sender), list(dict.fromkeys(map(_with_ascii_domain, given)))
         author = formataddr((name, sender)) if sender.isascii() else settings.sender
         mail = _mail_of(author, receivers, message, is_for_server=bool(settings.server))
@@ -98,6 +102,20 @@ def send_mail(
     if settings.password_file is not None:
         server = replace(server, password=read_password(settings.password_file))
     return submit(server, sender, receivers, mail, SERVER_S)
+
+
+def _name_and_address(sender: str) -> tuple[str, str]:
+    """Return the name and the address of a sender. Raises ValueError if it has no valid address.
+
+    The result of `email.utils.parseaddr` depends on the Python. Newer ones return an empty address for
+    `cron [prod] <cron@example.org>`, and the mail would leave without a sender.
+    """
+    if (found := _SENDER.fullmatch(sender.strip())) is None:
+        raise ValueError(sender)
+    address = (found["enclosed"] or found["bare"] or "").strip()
+    if not _SENDER_ADDRESS.fullmatch(address):
+        raise ValueError(sender)
+    return unquote((found["name"] or found["comment"] or "").strip()), address
 
 
 def _with_ascii_domain(address: str) -> str:

@@ -206,3 +206,32 @@ def test_sendmail_outside_the_sandbox_only_submits_mail(given):
 
 def test_sendmail_gets_addresses_only_after_the_options():
     assert submission_arguments(["-N", "-be", "-rme", "a", "--", "-bp"]) == ["-f", "me", "--", "a", "-bp"]
+
+
+@pytest.mark.parametrize(
+    ("sender", "name", "address"),
+    [
+        ("cron [prod] <cron@x.test>", "cron [prod]", "cron@x.test"),
+        ("Ops, Berlin <cron@x.test>", "Ops, Berlin", "cron@x.test"),
+        ("cron@x.test <cron@x.test>", "cron@x.test", "cron@x.test"),
+        ('"Ops, \\"B\\"" <cron@x.test>', 'Ops, "B"', "cron@x.test"),
+        ("cron@x.test (Ops)", "Ops", "cron@x.test"),
+        ("Ops <cron@x.test> (nightly)", "Ops", "cron@x.test"),
+        ('"the cron"@x.test', "", '"the cron"@x.test'),
+        ("cron@[192.0.2.1]", "", "cron@[192.0.2.1]"),
+        ("Ops <cron@[192.0.2.1]>", "Ops", "cron@[192.0.2.1]"),
+    ],
+)
+def test_a_sender_keeps_its_name_and_address_on_every_python(serve, sender, name, address):
+    server = serve()
+    send_mail(MailSettings(f"127.0.0.1:{server.port}", sender), ["a@x.test"], MESSAGE)
+    (author,) = message_from_bytes(server.got[0].content, policy=default)["From"].addresses
+    assert (server.got[0].mail_from, author.display_name, author.addr_spec) == (address, name, address)
+
+
+@pytest.mark.parametrize("sender", ["a@x.test, b@x.test", "a@x.test@y.test", "Ops <cron@x.test"])
+def test_a_mail_is_not_sent_without_its_sender(serve, sender):
+    server = serve()
+    with pytest.raises(NotSent, match="invalid address: sender"):
+        send_mail(MailSettings(f"127.0.0.1:{server.port}", sender), ["a@x.test"], MESSAGE)
+    assert server.got == []
