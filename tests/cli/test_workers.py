@@ -9,7 +9,7 @@ from tests.core.builders import done
 from tests.core.fleet import LOCKED, add_fleet, end_patch, lose, start_patch
 from tests.core.worker_builders import opening
 
-#: More than one page of the API, if the test is slow.
+#: More than one page of the API, in the exhaustive case.
 SIZES = [120, pytest.param(2_000, marks=pytest.mark.exhaustive)]
 
 

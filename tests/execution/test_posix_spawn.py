@@ -13,6 +13,8 @@ from peercron.execution.posix_spawn import Spawner
 
 def test_a_program_gets_its_streams_and_variables_but_neither_the_signals_nor_the_session_of_its_parent() -> None:
     ignored = (signal.SIGHUP, signal.SIGINT, signal.SIGPIPE, signal.SIGQUIT, signal.SIGTERM, signal.SIGXFSZ)
+    # An earlier test that ran a node's command in this process may have left further signals ignored.
+    ignored = tuple({*ignored, *(each for each in signal.Signals if signal.getsignal(each) is signal.SIG_IGN)})
     handlers = [signal.signal(signum, signal.SIG_IGN) for signum in ignored]
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR1})
     shell = 'grep -E "Sig(Blk|Ign)" /proc/self/status; cut -d " " -f 6 /proc/$$/stat; echo "$A $1"; cat; echo oops >&2'

@@ -52,7 +52,8 @@ def listed_functions(root: Path) -> set[str]:
 def faults_of_selection(script: str, steps: Steps, root: Path) -> list[str]:
     """Return a sentence for each function that the script has not reached, or that the page lists wrongly."""
     declared, listed = declared_functions(root), listed_functions(root)
-    seen = {result.test.partition("[")[0] for results in steps.values() for result in results}
+    counted = [each for results in steps.values() for each in results if script == "run" or each.outcome != "skipped"]
+    seen = {result.test.partition("[")[0] for result in counted}
     reached = {function for function in declared if function in seen or function.partition("::")[0] in seen}
     faults = [f"{function}: {PAGE} lists it, but it does not exist" for function in listed - declared]
     if script == "run":
@@ -63,7 +64,12 @@ def faults_of_selection(script: str, steps: Steps, root: Path) -> list[str]:
 
 
 def last_results(results: Iterable[Result]) -> list[Result]:
-    return list({result.test: result for result in results}.values())
+    """Return the last result of each test. Only a pass replaces a failure."""
+    last: dict[str, Result] = {}
+    for result in results:
+        if result.outcome == "passed" or result.test not in last or last[result.test].outcome != "failed":
+            last[result.test] = result
+    return list(last.values())
 
 
 def _counts(results: Iterable[Result]) -> str:

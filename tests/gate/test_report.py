@@ -60,3 +60,13 @@ def test_a_pass_in_another_step_does_not_hide_a_failure(tmp_path):
     text, is_well = report("run", steps, write_project(tmp_path, MODULE))
     assert not is_well
     assert f"failed:\n  oldest: {ONE}\n" in text
+
+
+def test_a_skip_in_the_repeat_does_not_hide_a_failure(tmp_path):
+    steps = {"root": [Result(ONE, "failed"), Result(TWO, "passed"), Result(ONE, "skipped", "no engine")]}
+    assert not report("run", steps, write_project(tmp_path, MODULE))[1]
+
+
+def test_a_release_fails_if_a_listed_function_is_skipped(tmp_path):
+    steps = {"step": [Result(TWO, "skipped", "no helm")]}
+    assert not report("release", steps, write_project(tmp_path, MODULE | LISTS_TWO))[1]

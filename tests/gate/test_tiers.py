@@ -15,6 +15,9 @@ def test_plain(): pass
 @pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.exhaustive)])
 def test_seeds(seed): pass
 
+@pytest.mark.exhaustive
+def test_long(): pass
+
 @pytest.mark.processes
 def test_process(): pass
 """,
@@ -44,10 +47,12 @@ def outcomes(folder, files, *arguments):
         ("", "plain seeds[0] cluster"),
         ("--tier processes --tier browser", "process node"),
         ("--tier root", "both"),
-        ("--tier all --exhaustive", "plain seeds[0] seeds[1] process node cluster both"),
-        ("--exhaustive=only", "seeds[1]"),
+        ("--tier all --exhaustive", "plain seeds[0] seeds[1] long process node cluster both"),
+        ("--only-exhaustive", "seeds[1] long"),
         ("tests/test_a.py", "plain seeds[0] process"),
-        ("tests/test_a.py::test_seeds[1]", "seeds[1]"),
+        ("./tests/test_a.py::test_seeds[1]", "seeds[1]"),
+        ("tests/test_a.py::test_seeds tests/test_a.py::test_long", "seeds[0] long"),
+        ("--exhaustive tests/test_a.py::test_seeds", "seeds[0] seeds[1]"),
     ],
 )
 def test_the_options_select_the_tests(tmp_path, arguments, selected):

@@ -32,13 +32,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         choices=[*TIERS, "all"],
         help="run the tests of this tier; may be repeated (default: all tiers of the paths given, else only `default`)",
     )
-    group.addoption(
-        "--exhaustive",
-        nargs="?",
-        const="too",
-        choices=["too", "only"],
-        help="also run the further seeds and the full sizes; with --exhaustive=only, nothing else",
-    )
+    group.addoption("--exhaustive", action="store_true", help="also run the further seeds and the full sizes")
+    group.addoption("--only-exhaustive", action="store_true", help="run nothing but those")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -62,17 +57,25 @@ def tier_of(item: pytest.Item) -> str:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     has_paths = config.args_source is pytest.Config.ArgsSource.ARGS
     tiers = config.getoption("tier") or ["all" if has_paths else DEFAULT]
-    exhaustive = {None: {False}, "too": {False, True}, "only": {True}}[config.getoption("exhaustive")]
-    named = tuple(argument for argument in config.args if argument.endswith("]"))
+    only = config.getoption("only_exhaustive")
+    exhaustive = {True} if only else {False, config.getoption("exhaustive")}
+    named = {argument.partition("::")[2] for argument in config.args}
+    has_ordinary_case = {_function_of(item) for item in items if not item.get_closest_marker(EXHAUSTIVE)}
 
     def is_selected(item: pytest.Item) -> bool:
-        fits = bool(item.get_closest_marker(EXHAUSTIVE)) in exhaustive or item.nodeid in named
+        function = _function_of(item)
+        is_named = item.name in named or (function.partition("::")[2] in named and function not in has_ordinary_case)
+        fits = bool(item.get_closest_marker(EXHAUSTIVE)) in exhaustive or (is_named and not only)
         return fits and ("all" in tiers or tier_of(item) in tiers)
 
     config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
     items[:] = filter(is_selected, items)
     if getattr(config, "workerinput", None) and config.getoption("maxschedchunk"):
         items.sort(key=_allowed_s, reverse=True)  # tests are handed out one by one, so no long one must come last
+
+
+def _function_of(item: pytest.Item) -> str:
+    return item.nodeid.partition("[")[0]
 
 
 def _allowed_s(item: pytest.Item) -> float:
