@@ -297,6 +297,8 @@ CONDITION_LENGTH_MAX = 1_024
 CONDITION_DEPTH_MAX = 32
 #: A condition can read values of at most this many bytes. If it reads a key with a longer value, it is false.
 CONDITION_VALUE_BYTES_MAX = 4_096
+#: How deep arrays and objects may nest in JSON that `apply` reads. It is far below the recursion limit of any Python.
+JSON_DEPTH_MAX = 100
 #: Results of health checks in one ReportHealth command. A member with more results sends several commands.
 HEALTH_REPORTS_MAX = 64
 HEALTH_DETAIL_LENGTH_MAX = 200

@@ -29,7 +29,7 @@ def set_calendar(state: ClusterState, command: SetCalendar) -> Verdict:
         return refused
     if not 0 < len(command.rules) <= CALENDAR_RULES_MAX:
         return refuse(state.index, Refusal.INVALID, "calendar_rules", CALENDAR_RULES_MAX)
-    problem = next(filter(None, map(flaw_of_rule, command.rules)), "")
+    problem = next(filter(None, (flaw_of_rule(rule, state.level) for rule in command.rules)), "")
     if problem:
         return refuse(state.index, Refusal.INVALID, "labelled", "days", problem)
     if command.name not in state.calendars and len(state.calendars) >= CALENDARS_MAX:

@@ -19,6 +19,7 @@ from peercron.core.limits import (
     PAYLOADS_BYTES_MAX,
 )
 from peercron.core.model.incoming_payloads import Payload, PayloadUpload
+from peercron.core.portable_text import is_printable
 from peercron.core.queries.packed_runs import id_of_packed
 
 
@@ -61,7 +62,7 @@ def take_payload(state: ClusterState, command: CallHook) -> Payload | Refused | 
     if upload is not None:
         payload = replace(payload, parts=(*upload.parts, *payload.parts))
     texts = (payload.content_type, payload.event, payload.event_id)
-    if any(len(text) > EVENT_TEXT_LENGTH_MAX or not text.isprintable() for text in texts):
+    if any(len(text) > EVENT_TEXT_LENGTH_MAX or not is_printable(text, state.level) for text in texts):
         return refuse(state.index, Refusal.INVALID, "payload_texts", EVENT_TEXT_LENGTH_MAX)
     if len(payload.left_out) > LEFT_OUT_NAMED_MAX or sum(map(len, payload.left_out)) > PAYLOAD_PART_BYTES_MAX:
         return refuse(state.index, Refusal.INVALID, "payload_left_out", LEFT_OUT_NAMED_MAX)

@@ -23,7 +23,7 @@ def stage_jobs(state: ClusterState, command: StageJobs) -> Verdict:
     if not 0 < len(command.file_id) <= NAME_LENGTH_MAX or command.part.number < 0:
         return refuse(state.index, Refusal.INVALID, "staged_file_id", NAME_LENGTH_MAX)
     for definition in command.part.definitions:
-        if problem := flaw(definition):
+        if problem := flaw(definition, state.level):
             return refuse(state.index, Refusal.INVALID, "invalid_job", definition.key, problem)
     others = {
         file_id: file

@@ -243,7 +243,7 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
         return before
     slot_ms, given = before
     given = command.params or given
-    problem = params.flaw(given, job.definition.task)
+    problem = params.flaw(given, job.definition.task, state.level)
     if problem:
         return Refused(state.index, Refusal.INVALID, problem)
     payload = payload_to_repeat(state, command.again)

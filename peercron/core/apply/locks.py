@@ -36,6 +36,7 @@ from peercron.core.limits import (
 from peercron.core.model.leases import Lease, LeaseKind
 from peercron.core.model.locks import Claim, Grant, Lock, LockKind, Waiter
 from peercron.core.names import is_valid_name
+from peercron.core.portable_text import is_printable
 from peercron.core.queries.deadlocks import deadlock
 from peercron.core.queries.locks import DISTINCT_LEVEL, can_grant, first_waiter, grant_due_ms
 from peercron.core.queries.member_names_and_sessions import has_open_session
@@ -139,7 +140,7 @@ def remove_waiter(state: ClusterState, command: ForsakeLock) -> Verdict:
 
 def _refusal_of_claim(state: ClusterState, command: AcquireLock, key: str) -> Refused | None:
     """Check the claim, but not whether the lock is free. Returns the refusal, or None if the claim is valid."""
-    flaw = _flaw_of_texts(command) or _flaw_of_numbers(command)
+    flaw = _flaw_of_texts(command, state.level) or _flaw_of_numbers(command)
     if flaw:
         return Refused(state.index, Refusal.INVALID, flaw)
     claim, present = command.claim, state.locks.get(key)
@@ -158,12 +159,12 @@ def _refusal_of_claim(state: ClusterState, command: AcquireLock, key: str) -> Re
     return None
 
 
-def _flaw_of_texts(command: AcquireLock) -> str:
+def _flaw_of_texts(command: AcquireLock, level: int) -> str:
     for field, text in (("namespace", command.namespace), ("name", command.name)):
         if not is_valid_name(text):
             return coded("invalid_lock_path", field, NAME_LENGTH_MAX, text[:99])
     claim = command.claim
-    if not 0 < len(claim.owner) <= OWNER_LENGTH_MAX or not claim.owner.isprintable():
+    if not 0 < len(claim.owner) <= OWNER_LENGTH_MAX or not is_printable(claim.owner, level):
         return coded("invalid_lock_owner", OWNER_LENGTH_MAX)
     if not 0 < len(claim.request) <= NAME_LENGTH_MAX:
         return coded("chars_range", "request", 1, NAME_LENGTH_MAX)

@@ -22,6 +22,7 @@ from functools import lru_cache
 from typing import Any, Final, NoReturn
 
 from peercron.core.limits import CONDITION_DEPTH_MAX, CONDITION_VALUE_BYTES_MAX
+from peercron.core.portable_text import PORTABLE_LEVEL, is_too_deep, quoted
 from peercron.core.reasons import ReasonError, coded
 
 #: A function that takes (namespace, key), and returns the key's value, or None if the key does not exist.
@@ -31,6 +32,8 @@ _TOKEN: Final = re.compile(
     r"""\s*(?:(?P<number>\d+(?:\.\d+)?)|(?P<text>"(?:[^"\\]|\\.)*"|'[^'\\]*')|(?P<word>[A-Za-z_]\w*)"""
     r"""|(?P<sign><=|>=|==|!=|[<>()+\-*/%]))"""
 )
+#: The same with ASCII numbers and words. Versions of Python disagree on the other digits and letters.
+_PORTABLE_TOKEN: Final = re.compile(_TOKEN.pattern.replace(r"\d", "[0-9]").replace(r"\w", "[A-Za-z0-9_]"))
 BINDING: Final = {
     "or": 1,
     "and": 2,
@@ -94,20 +97,25 @@ Node = Literal | Read | Prefixed | Joined
 
 
 @lru_cache(maxsize=4_096)
-def parse(text: str) -> Node:
+def parse(text: str, level: int = PORTABLE_LEVEL) -> Node:
     """Parse a condition. Raises ConditionError.
 
     >>> parse('state("stock") <')
     Traceback (most recent call last):
     peercron.core.expressions.state_conditions.ConditionError: column 17: a value is missing at the end
     """
-    reader = _Reader(text)
+    reader = _Reader(text, level)
     node = reader.expression(0)
     if reader.token:
-        reader.fail(coded("unexpected", repr(reader.token)))
+        reader.fail(coded("unexpected", quoted(reader.token, level)))
     if not keys(node):
         raise ConditionError(coded("condition_without_key"))
     return node
+
+
+def parse_stored(text: str) -> Node:
+    """Parse the condition of a stored job. It may come from an older feature level, which accepted more digits."""
+    return parse(text, PORTABLE_LEVEL - 1)
 
 
 def keys(node: Node) -> tuple[tuple[str, str], ...]:
@@ -123,14 +131,14 @@ def keys(node: Node) -> tuple[tuple[str, str], ...]:
             return ()
 
 
-def holds(text: str, read_key: ReadKey) -> bool:
+def holds(text: str, read_key: ReadKey, level: int = PORTABLE_LEVEL) -> bool:
     """Return whether the condition is true now. Raises ConditionError.
 
     >>> holds('state("stock") < 10', lambda namespace, key: b"9")
     True
     """
     try:
-        return _value(parse(text), read_key) is True
+        return _value(parse_stored(text), read_key, level) is True
     except _NotComputable:
         return False
 
@@ -138,7 +146,8 @@ def holds(text: str, read_key: ReadKey) -> bool:
 class _Reader:
     """Parses a condition, one token at a time."""
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, level: int) -> None:
+        self._level, self._tokens = level, _PORTABLE_TOKEN if level >= PORTABLE_LEVEL else _TOKEN
         self._text, self._at, self._depth = text, 0, 0
         self.token, self._kind, self.column = "", "", 1
         self._step()
@@ -178,7 +187,7 @@ class _Reader:
             try:
                 value = json.loads(token) if len(token) <= 64 else float(token)
             except ValueError:  # for example 007
-                self.fail(coded("not_a_value", repr(token)))
+                self.fail(coded("not_a_value", quoted(token, self._level)))
             self._step()
             return Literal(value)
         if kind == "text":
@@ -186,7 +195,7 @@ class _Reader:
         if token in _CONSTANTS:
             self._step()
             return Literal(_CONSTANTS[token])
-        return self.fail(coded("not_a_value", repr(token)) if token else coded("value_missing"))
+        return self.fail(coded("not_a_value", quoted(token, self._level)) if token else coded("value_missing"))
 
     def _call(self, name: str) -> Node:
         self._step()
@@ -209,19 +218,23 @@ class _Reader:
     def _expect(self, sign: str) -> None:
         if self.token != sign:
             self.fail(
-                coded("expected", repr(sign), repr(self.token)) if self.token else coded("expected_at_end", repr(sign))
+                coded("expected", repr(sign), quoted(self.token, self._level))
+                if self.token
+                else coded("expected_at_end", repr(sign))
             )
         self._step()
 
     def _step(self) -> str:
         """Go to the next token, and return the previous one."""
         before, text = self.token, self._text
-        found = _TOKEN.match(text, self._at)
+        found = self._tokens.match(text, self._at)
         if found is None:
             rest = text[self._at :].lstrip()
             self.column = len(text) - len(rest) + 1
+            if rest.startswith(('"', "'")):
+                self.fail(coded("quotes_open"))
             if rest:
-                self.fail(coded("unknown_character", repr(rest[0])) if rest[0] not in "\"'" else coded("quotes_open"))
+                self.fail(coded("unknown_character", quoted(rest[0], self._level)))
             self.token, self._kind = "", ""
             return before
         self._kind = str(found.lastgroup)
@@ -229,23 +242,23 @@ class _Reader:
         return before
 
 
-def _value(node: Node, read_key: ReadKey) -> Any:
+def _value(node: Node, read_key: ReadKey, level: int) -> Any:
     match node:
         case Literal(value):
             return value
         case Read(namespace, key, only_exists):
             found = read_key(namespace, key)
-            return found is not None if only_exists else _parse_value(found)
+            return found is not None if only_exists else _parse_value(found, level)
         case Prefixed("not", operand):
-            return not _boolean(_value(operand, read_key))
+            return not _boolean(_value(operand, read_key, level))
         case Prefixed(_, operand):
-            return -_number(_value(operand, read_key))
+            return -_number(_value(operand, read_key, level))
         case Joined("and", left, right):
-            return _boolean(_value(left, read_key)) and _boolean(_value(right, read_key))
+            return _boolean(_value(left, read_key, level)) and _boolean(_value(right, read_key, level))
         case Joined("or", left, right):
-            return _boolean(_value(left, read_key)) or _boolean(_value(right, read_key))
+            return _boolean(_value(left, read_key, level)) or _boolean(_value(right, read_key, level))
         case Joined(sign, left, right):
-            return _joined(sign, _value(left, read_key), _value(right, read_key))
+            return _joined(sign, _value(left, read_key, level), _value(right, read_key, level))
 
 
 def _joined(sign: str, left: Any, right: Any) -> Any:
@@ -261,7 +274,7 @@ def _joined(sign: str, left: Any, right: Any) -> Any:
         raise _NotComputable from None
 
 
-def _parse_value(value: bytes | None) -> Any:
+def _parse_value(value: bytes | None, level: int) -> Any:
     if value is None:
         return None
     if len(value) > CONDITION_VALUE_BYTES_MAX:
@@ -270,6 +283,8 @@ def _parse_value(value: bytes | None) -> Any:
         text = value.decode()
     except UnicodeDecodeError:
         raise _NotComputable from None
+    if level >= PORTABLE_LEVEL and is_too_deep(text):
+        raise _NotComputable
     try:
         found = json.loads(text, parse_constant=_no_number)
     except (ValueError, RecursionError):

@@ -6,6 +6,7 @@ import re
 
 from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_BYTES_MAX, PARAMS_MAX
 from peercron.core.model.task_kinds import HttpTask, Task
+from peercron.core.portable_text import PORTABLE_LEVEL, is_printable, quoted
 from peercron.core.reasons import coded
 
 #: Parameters, each as (name, value).
@@ -14,7 +15,7 @@ Params = tuple[tuple[str, str], ...]
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
-def flaw(params: Params, task: Task) -> str:
+def flaw(params: Params, task: Task, level: int = PORTABLE_LEVEL) -> str:
     """Check the parameters for a run of `task`. Return the reason code of the first error, or "" if they are valid.
 
     >>> from peercron.core.model.task_kinds import CommandTask
@@ -32,13 +33,13 @@ def flaw(params: Params, task: Task) -> str:
     seen = set[str]()
     for name, value in params:
         if len(name) > NAME_LENGTH_MAX or _NAME.fullmatch(name) is None:
-            return coded("param_name_invalid", repr(name[:NAME_LENGTH_MAX]))
+            return coded("param_name_invalid", quoted(name[:NAME_LENGTH_MAX], level))
         if variable(name) in seen:
             return coded("param_twice", name, variable(name))
         seen.add(variable(name))
         if "\0" in value:
             return coded("param_with_nul", name)
-        if isinstance(task, HttpTask) and not value.isprintable():
+        if isinstance(task, HttpTask) and not is_printable(value, level):
             return coded("param_with_line_break", name)
     return ""
 

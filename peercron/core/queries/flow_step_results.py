@@ -16,6 +16,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.joins import Night
 from peercron.core.model.runs import Run, RunState
 from peercron.core.names import RESULTS_MISSING
+from peercron.core.portable_text import without_deep_parts
 from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.joins import find_night, is_join, results_of_night
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot
@@ -78,7 +79,7 @@ class EarlierResults:
 
     def _plain_values(self) -> Iterator[tuple[str, str, str]]:
         for key, result in self.found.items():
-            for name, value in json.loads(result).items():
+            for name, value in json.loads(without_deep_parts(result)).items():
                 if not isinstance(value, dict | list):
                     yield self.name(key), name, value if isinstance(value, str) else json.dumps(value)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from peercron.core.expressions.state_conditions import ConditionError, keys, parse
+from peercron.core.expressions.state_conditions import ConditionError, keys, parse_stored
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import NO_EXPECTATIONS
 from peercron.core.model.triggers import ConditionTrigger, EventTrigger, ProbeTrigger, QueueTrigger
@@ -54,7 +54,7 @@ def _keys(condition: str) -> tuple[tuple[str, str], ...]:
     Keys that are not valid Unicode are left out: no client can write them, and no snapshot can store them.
     """
     try:
-        return tuple([read for read in keys(parse(condition)) if _is_unicode("".join(read))])
+        return tuple([read for read in keys(parse_stored(condition)) if _is_unicode("".join(read))])
     except ConditionError:
         return ()
 

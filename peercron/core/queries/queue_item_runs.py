@@ -16,6 +16,7 @@ from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import HttpTask, Task
 from peercron.core.model.triggers import ManualTrigger, QueueTrigger
 from peercron.core.names import is_valid_name
+from peercron.core.portable_text import PORTABLE_LEVEL, quoted
 from peercron.core.reasons import coded
 
 #: From this feature level on, an item that was returned to its queue gets a new run if the old run is still running.
@@ -141,13 +142,13 @@ def _with_body(task: HttpTask, item: Item) -> HttpTask:
     return replace(task, body=item.payload, headers=(*task.headers, *typed))
 
 
-def flaw_of_queue(definition: Definition) -> str:
+def flaw_of_queue(definition: Definition, level: int = PORTABLE_LEVEL) -> str:
     """Return the first problem with the queue settings of a job, as a reason code, or "" if there is none."""
     key = definition.queue
     if not key:
         return coded("queue_missing") if definition.mode is Mode.QUEUE else ""
     if key.count("/") != 1 or not all(map(is_valid_name, key.split("/"))):
-        return coded("queue_name_invalid", repr(key[: 2 * NAME_LENGTH_MAX]))
+        return coded("queue_name_invalid", quoted(key[: 2 * NAME_LENGTH_MAX], level))
     problem = _problem_of_producer(definition) if definition.mode is Mode.QUEUE else _problem_of_consumer(definition)
     return problem or ("" if definition.concurrency.per_node else coded("queue_needs_per_node"))
 

@@ -330,6 +330,7 @@ TEXTS: Final[dict[str, str]] = {
     "invalid_http_headers": "http.headers: must have at most {0} entries, each with a name and without line breaks",
     "invalid_http_statuses": "{0}: must be statuses from 100 to 599",
     "invalid_http_json": "http.expect.json: must be JSON",
+    "http_json_too_deep": "http.expect.json: arrays and objects may nest at most {0} deep",
     "invalid_http_ca": "http.ca: must be the absolute path of a file, with at most {0} characters",
     # Triggers.
     "secret_not_a_reference": "webhook_secret: must be a reference: {{file = …}}, {{env = …}} or {{credential = …}}",

@@ -25,6 +25,7 @@ from peercron.core.limits import CALENDARS_MAX, CALENDARS_PER_JOB_MAX, INSTANT_M
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.policies import Mode, Move
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, Trigger
+from peercron.core.portable_text import PORTABLE_LEVEL, quoted
 from peercron.core.reasons import coded
 from peercron.core.schedule.moves import Moves
 from peercron.core.schedule.slots import Moved, Schedule, depends_on_uid, next_slot
@@ -73,7 +74,7 @@ class _Days:
         return self.ranges[begun][0] if begun < len(self.ranges) else None
 
 
-def flaw_of_rule(rule: str) -> str:
+def flaw_of_rule(rule: str, level: int = PORTABLE_LEVEL) -> str:
     """Return why the rule is invalid, or "" if it is valid.
 
     >>> from peercron.core.reasons import words
@@ -91,7 +92,7 @@ def flaw_of_rule(rule: str) -> str:
             return ""
     except ValueError:
         pass
-    return coded("calendar_rule_invalid", repr(rule[:40]))
+    return coded("calendar_rule_invalid", quoted(rule[:40], level))
 
 
 def flaw_of_calendars(definition: Definition) -> str:

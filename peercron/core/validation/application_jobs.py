@@ -9,6 +9,7 @@ from peercron.core.limits import APPLICATION_DATA_BYTES_MAX, LIVE_RUNS_PER_JOB_M
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import ManualTrigger
+from peercron.core.portable_text import PORTABLE_LEVEL, is_printable
 from peercron.core.reasons import coded
 
 #: The fields that such a job may set. The others decide when, where and how a node runs a job.
@@ -20,7 +21,7 @@ _ALLOWED: Final = frozenset(
 )
 
 
-def flaw_of_application_task(task: ApplicationTask) -> str:
+def flaw_of_application_task(task: ApplicationTask, level: int = PORTABLE_LEVEL) -> str:
     """Return the first problem with the task as a reason code, or an empty text."""
     for key, text, most in (
         ("function", task.function, TARGET_LENGTH_MAX),
@@ -28,7 +29,7 @@ def flaw_of_application_task(task: ApplicationTask) -> str:
         ("version", task.version, NAME_LENGTH_MAX),
         ("store", task.store, NAME_LENGTH_MAX),
     ):
-        if len(text) > most or not text.isprintable():
+        if len(text) > most or not is_printable(text, level):
             return coded("printable_max", f"application.{key}", most)
     if not 1 <= task.max_instances <= LIVE_RUNS_PER_JOB_MAX:
         return coded("number_range", "application.max_instances", 1, LIVE_RUNS_PER_JOB_MAX)

@@ -25,21 +25,22 @@ from peercron.core.model.health_checks import (
 )
 from peercron.core.model.triggers import ProbeTrigger
 from peercron.core.names import is_valid_name
+from peercron.core.portable_text import is_printable
 from peercron.core.reasons import coded
 
 PORT_MAX = 65_535
 
 
-def flaw_of_checks(checks: tuple[Check, ...]) -> str:
+def flaw_of_checks(checks: tuple[Check, ...], level: int) -> str:
     """Return the first problem with the checks of a job as a reason code, or an empty text."""
     if len(checks) > CHECKS_PER_JOB_MAX:
         return coded("too_many_checks", len(checks), CHECKS_PER_JOB_MAX)
     if len({check.name for check in checks}) < len(checks):
         return coded("repeated_check_name")
-    return next(filter(None, (_flaw_of_check(check, f"checks[{n}]") for n, check in enumerate(checks))), "")
+    return next(filter(None, (_flaw_of_check(check, f"checks[{n}]", level) for n, check in enumerate(checks))), "")
 
 
-def flaw_of_trigger(trigger: ProbeTrigger) -> str:
+def flaw_of_trigger(trigger: ProbeTrigger, level: int) -> str:
     """Return the first problem with a probe trigger as a reason code, or an empty text."""
     check, probe = trigger.check, trigger.check.probe
     if (
@@ -49,10 +50,10 @@ def flaw_of_trigger(trigger: ProbeTrigger) -> str:
         or isinstance(probe, ProcessProbe | CommandProbe)
     ):
         return coded("invalid_probe_trigger")
-    return _flaw_of_timing(check, "on") or _flaw_of_probe(probe, "on", http="http", endpoint="tcp")
+    return _flaw_of_timing(check, "on") or _flaw_of_probe(probe, "on", level, http="http", endpoint="tcp")
 
 
-def _flaw_of_check(check: Check, key: str) -> str:
+def _flaw_of_check(check: Check, key: str, level: int) -> str:
     if not is_valid_name(check.name):
         return coded("invalid_check_name", f"{key}.name", NAME_LENGTH_MAX)
     if isinstance(check.probe, FileProbe):
@@ -63,7 +64,7 @@ def _flaw_of_check(check: Check, key: str) -> str:
         return coded("observers_range", f"{key}.observers", MEMBERS_MAX)
     if check.observers and not check.by_peers:
         return coded("observers_without_port", f"{key}.observers")
-    return _flaw_of_probe(check.probe, key, http="service.http", endpoint="endpoint")
+    return _flaw_of_probe(check.probe, key, level, http="service.http", endpoint="endpoint")
 
 
 def _flaw_of_timing(check: Check, key: str) -> str:
@@ -76,7 +77,7 @@ def _flaw_of_timing(check: Check, key: str) -> str:
     return ""
 
 
-def _flaw_of_probe(probe: Probe, key: str, *, http: str, endpoint: str) -> str:
+def _flaw_of_probe(probe: Probe, key: str, level: int, *, http: str, endpoint: str) -> str:
     """Return the first problem with a probe as a reason code, or an empty text.
 
     The reason names the invalid key of jobs.toml: `{key}.{http}` for a URL probe, or `{key}.{endpoint}` for a port
@@ -84,41 +85,41 @@ def _flaw_of_probe(probe: Probe, key: str, *, http: str, endpoint: str) -> str:
     """
     match probe:
         case ProcessProbe(pid_file, name):
-            return _flaw_of_process(pid_file, name, f"{key}.process")
+            return _flaw_of_process(pid_file, name, f"{key}.process", level)
         case CommandProbe(argv):
             size = sum(len(word.encode()) for word in argv)
             if not argv or not argv[0] or any("\0" in word for word in argv) or size > ARGUMENT_BYTES_MAX:
                 return coded("invalid_check_command", f"{key}.service.command", ARGUMENT_BYTES_MAX)
         case UrlProbe():
-            return _flaw_of_url(probe, f"{key}.{http}")
+            return _flaw_of_url(probe, f"{key}.{http}", level)
         case EndpointProbe(host, port):
-            if not 0 < port <= PORT_MAX or not _is_printable(host, URL_LENGTH_MAX):
+            if not 0 < port <= PORT_MAX or not _is_printable(host, URL_LENGTH_MAX, level):
                 return coded("invalid_endpoint", f"{key}.{endpoint}", PORT_MAX)
         case FileProbe(path):
-            if not path.startswith("/") or not _is_printable(path, URL_LENGTH_MAX):
+            if not path.startswith("/") or not _is_printable(path, URL_LENGTH_MAX, level):
                 return coded("not_an_absolute_path", f"{key}.file")
     return ""
 
 
-def _flaw_of_process(pid_file: str, name: str, key: str) -> str:
+def _flaw_of_process(pid_file: str, name: str, key: str, level: int) -> str:
     if bool(pid_file) == bool(name):
         return coded("one_process", key)
-    if pid_file and not (pid_file.startswith("/") and _is_printable(pid_file, URL_LENGTH_MAX)):
+    if pid_file and not (pid_file.startswith("/") and _is_printable(pid_file, URL_LENGTH_MAX, level)):
         return coded("not_an_absolute_path", f"{key}.pid_file")
-    is_name = _is_printable(name, NAME_LENGTH_MAX) and "/" not in name
+    is_name = _is_printable(name, NAME_LENGTH_MAX, level) and "/" not in name
     return "" if is_name else coded("process_name_is_a_path", f"{key}.name")
 
 
-def _flaw_of_url(probe: UrlProbe, key: str) -> str:
+def _flaw_of_url(probe: UrlProbe, key: str, level: int) -> str:
     url, expect_status = probe.url, probe.expect_status
-    if not url.startswith(("http://", "https://")) or not _is_printable(url, URL_LENGTH_MAX):
+    if not url.startswith(("http://", "https://")) or not _is_printable(url, URL_LENGTH_MAX, level):
         return coded("invalid_url", f"{key}.url", URL_LENGTH_MAX)
     if len(expect_status) > 500 or not all(100 <= status <= 599 for status in expect_status):
         return coded("invalid_http_statuses", f"{key}.expect")
-    if probe.ca and not (probe.ca.startswith("/") and _is_printable(probe.ca, PATH_LENGTH_MAX)):
+    if probe.ca and not (probe.ca.startswith("/") and _is_printable(probe.ca, PATH_LENGTH_MAX, level)):
         return coded("not_an_absolute_path", f"{key}.ca")
     return ""
 
 
-def _is_printable(text: str, length_max: int) -> bool:
-    return len(text) <= length_max and text.isprintable()
+def _is_printable(text: str, length_max: int, level: int) -> bool:
+    return len(text) <= length_max and is_printable(text, level)

@@ -49,7 +49,8 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import SIDE_BY_SIDE, Guarantee, Keep, Mode, OnAbsent, Overlap, Quorum, Require
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger, Trigger, dates_of
-from peercron.core.names import JOB_NAMES_LEVEL, is_valid_job_name, is_valid_name
+from peercron.core.names import is_valid_job_name, is_valid_name
+from peercron.core.portable_text import PORTABLE_LEVEL, is_printable
 from peercron.core.queries.queue_item_runs import flaw_of_queue
 from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_calendars
@@ -63,7 +64,7 @@ from peercron.core.validation.unscheduled_triggers import flaw_of_event_trigger
 _OVERLAPS_WITHOUT_QUORUM = (Overlap.FORBID, Overlap.ALLOW)
 
 
-def flaw(definition: Definition, level: int = JOB_NAMES_LEVEL) -> str:
+def flaw(definition: Definition, level: int = PORTABLE_LEVEL) -> str:
     """Return the first problem with the definition as a reason code, or an empty text.
 
     `level` is the feature level of the cluster.
@@ -74,9 +75,9 @@ def flaw(definition: Definition, level: int = JOB_NAMES_LEVEL) -> str:
     """
     return (
         _flaw_of_names(definition, level)
-        or _flaw_of_trigger(definition.trigger)
+        or _flaw_of_trigger(definition.trigger, level)
         or _flaw_of_dates(definition.trigger)
-        or flaw_of_task(definition.task)
+        or flaw_of_task(definition.task, level)
         or flaw_of_application_job(definition)
         or _flaw_of_workers(definition)
         or _flaw_of_policies(definition, level)
@@ -92,9 +93,9 @@ def _flaw_of_names(definition: Definition, level: int) -> str:
     if len(definition.description) > DESCRIPTION_LENGTH_MAX:
         return coded("chars_max", "description", DESCRIPTION_LENGTH_MAX)
     tags = definition.tags
-    if len(tags) > TAGS_MAX or not all(0 < len(tag) <= NAME_LENGTH_MAX and tag.isprintable() for tag in tags):
+    if len(tags) > TAGS_MAX or not all(0 < len(tag) <= NAME_LENGTH_MAX and is_printable(tag, level) for tag in tags):
         return coded("invalid_tags", TAGS_MAX, NAME_LENGTH_MAX)
-    if len(definition.owner) > OWNER_LENGTH_MAX or not definition.owner.isprintable():
+    if len(definition.owner) > OWNER_LENGTH_MAX or not is_printable(definition.owner, level):
         return coded("printable_max", "owner", OWNER_LENGTH_MAX)
     if len(definition.nodes) > MEMBERS_MAX:
         return coded("too_many_nodes", len(definition.nodes), MEMBERS_MAX)
@@ -108,7 +109,7 @@ def _invalid_name(key: str, name: str) -> str:
     return coded("invalid_name", key, NAME_LENGTH_MAX, name[:NAME_LENGTH_MAX])
 
 
-def _flaw_of_trigger(trigger: Trigger) -> str:
+def _flaw_of_trigger(trigger: Trigger, level: int) -> str:
     match trigger:
         case CronTrigger():
             if len(trigger.expressions) > EXPRESSIONS_PER_JOB_MAX:
@@ -125,7 +126,7 @@ def _flaw_of_trigger(trigger: Trigger) -> str:
         case AtTrigger():
             return "" if 0 <= trigger.at_ms <= INSTANT_MS_MAX else coded("at_range")
         case _:
-            return flaw_of_event_trigger(trigger)
+            return flaw_of_event_trigger(trigger, level)
 
 
 def _flaw_of_dates(trigger: Trigger) -> str:
@@ -172,22 +173,22 @@ def _flaw_of_policies(definition: Definition, level: int) -> str:
     if not 0 <= definition.jitter_ms <= JITTER_MS_MAX:
         return coded("ms_range_or_none", "jitter", JITTER_MS_MAX)
     return (
-        params.flaw(definition.params, definition.task)
-        or _flaw_of_alerts(definition)
+        params.flaw(definition.params, definition.task, level)
+        or _flaw_of_alerts(definition, level)
         or _flaw_of_keep(definition.keep)
         or _flaw_of_dependencies(definition, level)
-        or flaw_of_queue(definition)
+        or flaw_of_queue(definition, level)
         or flaw_of_calendars(definition)
         or _flaw_of_concurrency(definition)
         or _flaw_of_retry(definition)
         or _flaw_of_exit_codes(definition)
-        or flaw_of_checks(definition.checks)
+        or flaw_of_checks(definition.checks, level)
     )
 
 
-def _flaw_of_alerts(definition: Definition) -> str:
+def _flaw_of_alerts(definition: Definition, level: int) -> str:
     for key, text in (("mailto", definition.mailto), ("mailfrom", definition.mailfrom)):
-        if len(text) > CHANNEL_TARGET_LENGTH_MAX or not text.isprintable():
+        if len(text) > CHANNEL_TARGET_LENGTH_MAX or not is_printable(text, level):
             return coded("printable_max", key, CHANNEL_TARGET_LENGTH_MAX)
     notify = definition.notify
     if len(notify.to) > CHANNELS_MAX or not all(map(is_valid_name, notify.to)):
@@ -204,14 +205,16 @@ def _flaw_of_alerts(definition: Definition) -> str:
         if not 0 <= duration_ms <= INSTANT_MS_MAX:
             return coded("ms_range_or_none", key, INSTANT_MS_MAX)
     ping = definition.ping
-    if ping and not (ping.startswith(("http://", "https://")) and len(ping) <= URL_LENGTH_MAX and ping.isprintable()):
+    if ping and not (
+        ping.startswith(("http://", "https://")) and len(ping) <= URL_LENGTH_MAX and is_printable(ping, level)
+    ):
         return coded("invalid_url", "ping", URL_LENGTH_MAX)
     if ping and definition.ping_reference is not None:
         return coded("invalid_reference", "ping")
     also = definition.ping_also
     if len(set(also)) < len(also) or (also and not ping and definition.ping_reference is None):
         return coded("invalid_ping_also")
-    return flaw_of_reference("ping", definition.ping_reference)
+    return flaw_of_reference("ping", definition.ping_reference, level)
 
 
 def _flaw_of_keep(keep: Keep) -> str:

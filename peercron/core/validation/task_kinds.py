@@ -9,6 +9,7 @@ from peercron.core.limits import (
     ADDRESS_LENGTH_MAX,
     ARGUMENT_BYTES_MAX,
     ENV_ENTRIES_MAX,
+    JSON_DEPTH_MAX,
     MEMORY_BYTES_MAX,
     NAME_LENGTH_MAX,
     PATH_LENGTH_MAX,
@@ -25,6 +26,7 @@ from peercron.core.model.task_kinds import (
     Task,
     TcpTask,
 )
+from peercron.core.portable_text import PORTABLE_LEVEL, is_printable, is_too_deep
 from peercron.core.reasons import coded
 from peercron.core.validation.application_jobs import flaw_of_application_task
 from peercron.core.validation.containers import flaw_of_container
@@ -37,19 +39,19 @@ _TARGET = re.compile(f"{_DOTTED}:{_DOTTED}")
 _METHOD = re.compile(r"[A-Z]{1,16}")
 
 
-def flaw_of_task(task: Task) -> str:
+def flaw_of_task(task: Task, level: int) -> str:
     """Return the first problem with the task as a reason code, or an empty text."""
     match task:
         case CommandTask():
-            return _flaw_of_command(task) or flaw_of_reference("env_file", task.env_file)
+            return _flaw_of_command(task) or flaw_of_reference("env_file", task.env_file, level)
         case HttpTask():
-            return _flaw_of_http(task) or _flaw_of_http_references(task)
+            return _flaw_of_http(task, level) or _flaw_of_http_references(task, level)
         case ApplicationTask():
-            return flaw_of_application_task(task)
+            return flaw_of_application_task(task, level)
         case TcpTask():
-            return _flaw_of_tcp(task)
+            return _flaw_of_tcp(task, level)
         case ClassTask():
-            return _flaw_of_class(task) or flaw_of_reference("env_file", task.env_file)
+            return _flaw_of_class(task) or flaw_of_reference("env_file", task.env_file, level)
 
 
 def _flaw_of_command(task: CommandTask) -> str:
@@ -91,8 +93,8 @@ def _flaw_of_texts(keys: str, own: tuple[str, ...], env: tuple[EnvEntry, ...]) -
     return coded("repeated_env_name") if len(set(names)) < len(names) else ""
 
 
-def _flaw_of_tcp(task: TcpTask) -> str:
-    if not 0 < len(task.host) <= ADDRESS_LENGTH_MAX or not task.host.isprintable() or " " in task.host:
+def _flaw_of_tcp(task: TcpTask, level: int) -> str:
+    if not 0 < len(task.host) <= ADDRESS_LENGTH_MAX or not is_printable(task.host, level) or " " in task.host:
         return coded("invalid_tcp_host", ADDRESS_LENGTH_MAX)
     if not 0 < task.port < 65_536:
         return coded("number_range", "tcp.port", 1, 65_535)
@@ -102,16 +104,20 @@ def _flaw_of_tcp(task: TcpTask) -> str:
     return ""
 
 
-def _flaw_of_http(task: HttpTask) -> str:
+def _flaw_of_http(task: HttpTask, level: int) -> str:
     if _METHOD.fullmatch(task.method) is None:
         return coded("invalid_http_method", task.method[:NAME_LENGTH_MAX])
-    is_url = task.url.startswith(("http://", "https://")) and len(task.url) <= URL_LENGTH_MAX and task.url.isprintable()
+    is_url = (
+        task.url.startswith(("http://", "https://"))
+        and len(task.url) <= URL_LENGTH_MAX
+        and is_printable(task.url, level)
+    )
     if not (is_url if task.url_reference is None else not task.url):
         return coded("invalid_url", "http.url", URL_LENGTH_MAX)
     size = len(task.body) + sum(len(name.encode()) + len(value.encode()) for name, value in task.headers)
     if size > ARGUMENT_BYTES_MAX:
         return coded("too_many_bytes_together", "http.body, http.headers", size, ARGUMENT_BYTES_MAX)
-    printable = all(name and (name + value).isprintable() for name, value in task.headers)
+    printable = all(name and is_printable(name + value, level) for name, value in task.headers)
     if len(task.headers) > ENV_ENTRIES_MAX or not printable:
         return coded("invalid_http_headers", ENV_ENTRIES_MAX)
     if len(task.expect_status) > 500 or not all(100 <= status <= 599 for status in task.expect_status):
@@ -119,16 +125,18 @@ def _flaw_of_http(task: HttpTask) -> str:
     size = len(task.expect_body.encode()) + len(task.expect_json.encode())
     if size > ARGUMENT_BYTES_MAX:
         return coded("too_many_bytes_together", "http.expect.body, http.expect.json", size, ARGUMENT_BYTES_MAX)
+    if level >= PORTABLE_LEVEL and is_too_deep(task.expect_json):
+        return coded("http_json_too_deep", JSON_DEPTH_MAX)
     if task.expect_json and not _is_json(task.expect_json):
         return coded("invalid_http_json")
-    if task.ca and (not task.ca.startswith("/") or not task.ca.isprintable() or len(task.ca) > PATH_LENGTH_MAX):
+    if task.ca and (not task.ca.startswith("/") or not is_printable(task.ca, level) or len(task.ca) > PATH_LENGTH_MAX):
         return coded("invalid_http_ca", PATH_LENGTH_MAX)
     return ""
 
 
-def _flaw_of_http_references(task: HttpTask) -> str:
+def _flaw_of_http_references(task: HttpTask, level: int) -> str:
     names = [header.name for header in task.header_references]
-    are_valid = all(0 < len(name) <= NAME_LENGTH_MAX and name.isprintable() for name in names)
+    are_valid = all(0 < len(name) <= NAME_LENGTH_MAX and is_printable(name, level) for name in names)
     if len(names) + len(task.headers) > ENV_ENTRIES_MAX or not are_valid:
         return coded("invalid_http_headers", ENV_ENTRIES_MAX)
     size = sum(
@@ -136,8 +144,8 @@ def _flaw_of_http_references(task: HttpTask) -> str:
     )
     if size > ARGUMENT_BYTES_MAX:
         return coded("too_many_bytes_together", "http.headers", size, ARGUMENT_BYTES_MAX)
-    flaws = (flaw_of_reference(f"http.headers.{each.name}", each.reference) for each in task.header_references)
-    return flaw_of_reference("http.url", task.url_reference) or next(filter(None, flaws), "")
+    flaws = (flaw_of_reference(f"http.headers.{each.name}", each.reference, level) for each in task.header_references)
+    return flaw_of_reference("http.url", task.url_reference, level) or next(filter(None, flaws), "")
 
 
 def _is_json(text: str) -> bool:

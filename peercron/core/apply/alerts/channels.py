@@ -31,6 +31,7 @@ from peercron.core.limits import (
 )
 from peercron.core.model.alerts import OUTCOMES_LEVEL, Channel
 from peercron.core.names import is_valid_name
+from peercron.core.portable_text import is_printable
 from peercron.core.preconditions import refusal_of_existence
 from peercron.core.reasons import coded, free_text
 from peercron.core.schedule.quiet_hours import minute_of_day, quiet_minutes
@@ -52,7 +53,7 @@ def set_channel(state: ClusterState, command: SetChannel) -> Verdict:
         return refuse(state.index, Refusal.INVALID, "chars_max", "target", CHANNEL_TARGET_LENGTH_MAX)
     if len(command.timezone) > NAME_LENGTH_MAX:
         return refuse(state.index, Refusal.INVALID, "chars_max", "timezone", NAME_LENGTH_MAX)
-    if not command.file.isprintable() or "://" in command.file:
+    if not is_printable(command.file, state.level) or "://" in command.file:
         return refuse(state.index, Refusal.INVALID, "invalid_secret_file")
     if name not in state.channels and len(state.channels) >= CHANNELS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_channels", CHANNELS_MAX)
@@ -60,7 +61,7 @@ def set_channel(state: ClusterState, command: SetChannel) -> Verdict:
         return refuse(state.index, Refusal.INVALID, "invalid_time_of_day", "digest", "07:00")
     if command.quiet and quiet_minutes(command.quiet) is None:
         return refuse(state.index, Refusal.INVALID, "invalid_time_of_day", "quiet", "22:00-07:00")
-    if flaw_of_reference("token", command.token):
+    if flaw_of_reference("token", command.token, state.level):
         return refuse(state.index, Refusal.INVALID, "invalid_reference", "token")
     if name in state.channels and state.channels[name].dropped_ms:
         forget_rejections(state, name)

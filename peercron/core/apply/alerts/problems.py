@@ -22,6 +22,7 @@ from peercron.core.model.alerts import OF_JOBS, OF_NODES, OUTCOMES_LEVEL, Notice
 from peercron.core.model.alerts import problem_id as problem_id
 from peercron.core.model.runs import RunState
 from peercron.core.names import matches
+from peercron.core.portable_text import is_printable
 from peercron.core.queries.alert_recipients import channels_to_remind, times_in_a_row, untold_channels
 from peercron.core.reasons import coded, coded_again, shortened
 
@@ -70,7 +71,7 @@ def silence_alerts(state: ClusterState, command: SilenceAlerts) -> Verdict:
     If `for_ms` is 0, end the silence.
     """
     pattern, until_ms = command.pattern, min(state.now_ms + command.for_ms, INSTANT_MS_MAX)
-    if not pattern.isprintable() or not pattern or len(pattern) > KEY_BYTES_MAX or command.for_ms < 0:
+    if not is_printable(pattern, state.level) or not pattern or len(pattern) > KEY_BYTES_MAX or command.for_ms < 0:
         return refuse(state.index, Refusal.INVALID, "invalid_silence", KEY_BYTES_MAX)
     silences = {each: silence for each, silence in state.silences.items() if silence.until_ms > state.now_ms}
     silences.pop(pattern, None)

@@ -26,6 +26,7 @@ from peercron.core.model.application_jobs import ENDED, ClaimOutcome
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.names import is_valid_name
+from peercron.core.portable_text import is_printable
 from peercron.core.queries.application_jobs import is_application_job, settled_claim, task_of
 from peercron.core.queries.pauses import paused_until_ms
 from peercron.core.queries.runs import find_run, live_runs
@@ -38,7 +39,7 @@ _REPORTED: Final = frozenset({AttemptState.SUCCEEDED, AttemptState.FAILED, Attem
 @applies(OpenScheduler)
 def open_scheduler(state: ClusterState, command: OpenScheduler) -> Verdict:
     """Open the session. Returns its id."""
-    if not is_valid_name(command.namespace) or not command.label.isprintable() or ":" not in command.label:
+    if not is_valid_name(command.namespace) or not is_printable(command.label, state.level) or ":" not in command.label:
         return refuse(state.index, Refusal.INVALID, "invalid_scheduler")
     if len(state.schedulers) >= SCHEDULERS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_schedulers", SCHEDULERS_MAX)

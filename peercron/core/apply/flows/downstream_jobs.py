@@ -158,7 +158,7 @@ def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
         return coded("replaced", newest) if is_replaced and state.level >= NIGHTS_LEVEL else coded("flow_cancelled")
     if job.paused or state.paused:
         return ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED
-    return params.flaw(params.merged(job.definition.params, flow.params), job.definition.task)
+    return params.flaw(params.merged(job.definition.params, flow.params), job.definition.task, state.level)
 
 
 def _skip_later_steps(state: ClusterState, end: End, events: Counter[str], most: int) -> int:

@@ -52,7 +52,7 @@ def call_hook(state: ClusterState, command: CallHook) -> Verdict:
     job = state.jobs[uid]
     if not isinstance(job.definition.trigger, HookTrigger):
         return refuse(state.index, Refusal.CONFLICT, "no_webhook", job.key)
-    problem = params.flaw(command.params, job.definition.task)
+    problem = params.flaw(command.params, job.definition.task, state.level)
     if problem:
         return Refused(state.index, Refusal.INVALID, problem)
     payload = take_payload(state, command)
@@ -72,7 +72,7 @@ def emit_event(state: ClusterState, command: EmitEvent) -> Verdict:
         return refuse(state.index, Refusal.INVALID, "invalid_event_name", NAME_LENGTH_MAX)
     listeners = tuple(state.listening.get(event_topic(command.namespace, command.name), ()))
     for uid in listeners:
-        problem = params.flaw(command.params, state.jobs[uid].definition.task)
+        problem = params.flaw(command.params, state.jobs[uid].definition.task, state.level)
         if problem:
             return refuse(state.index, Refusal.INVALID, "problem_of_job", problem, state.jobs[uid].key)
     for uid in listeners:

@@ -34,7 +34,7 @@ def run_if_now_true(state: ClusterState, namespace: str, key: str, before: dict[
 def _holds(state: ClusterState, uid: str) -> bool:
     trigger = state.jobs[uid].definition.trigger
     assert isinstance(trigger, ConditionTrigger), "only jobs with a condition listen to keys"
-    return holds(trigger.condition, lambda namespace, key: _value_of(state, namespace, key))
+    return holds(trigger.condition, lambda namespace, key: _value_of(state, namespace, key), state.level)
 
 
 def _value_of(state: ClusterState, namespace: str, key: str) -> bytes | None:
