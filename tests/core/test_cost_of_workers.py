@@ -30,7 +30,7 @@ from tests.core.random_commands import CHECKS
 from tests.core.worker_builders import by_worker, expiry, hosts, opening, run_on_workers, with_workers
 
 FEW = 100
-#: The default run compares with a smaller cluster.
+#: Only the exhaustive case has the largest cluster.
 SIZES = [200, pytest.param(WORKERS_MAX, marks=pytest.mark.exhaustive)]
 
 

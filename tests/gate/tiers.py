@@ -70,17 +70,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
     config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
     items[:] = filter(is_selected, items)
-    if getattr(config, "workerinput", None) and config.getoption("maxschedchunk"):
-        items.sort(key=_allowed_s, reverse=True)  # tests are handed out one by one, so no long one must come last
 
 
 def _function_of(item: pytest.Item) -> str:
     return item.nodeid.partition("[")[0]
-
-
-def _allowed_s(item: pytest.Item) -> float:
-    marker = item.get_closest_marker("timeout")
-    return marker.args[0] if marker else 0
 
 
 class ProcessGuard:

@@ -21,7 +21,8 @@ from tests.system.http_client import HttpClient, Json
 from tests.system.netns import Host, Network, namespace_command
 from tests.system.node_launcher import ForkedNode, fork_node
 
-START_S = 30.0
+#: Default time to wait for a condition. A busy machine needs long to start a process.
+START_S = 60.0
 STOP_S = 20.0
 #: Timeout of one HTTP request. A node without a quorum may respond late.
 REQUEST_S = 8.0

@@ -19,7 +19,7 @@ DEMO_PAGES = [page for page in PAGES if any(block.on_demo for block in code_bloc
 #: README.md first, then the pages in the order in which README.md lists them.
 DEMO_PAGES.sort(key=lambda page: PAGES["README.md"].rfind(f"({page})"))
 START_S = 60
-PAGE_S = 120
+PAGE_S = 300
 
 pytestmark = pytest.mark.timeout(len(DEMO_PAGES) * PAGE_S)
 

@@ -102,7 +102,7 @@ def comparison(request: pytest.FixtureRequest, environment_of) -> Comparison:
 
 
 def seeds(quick: int, total: int) -> list[object]:
-    """Return the seeds below `total`. Only those below `quick` are part of the default run."""
+    """Return the seeds below `total`. Those from `quick` on are exhaustive."""
     return [pytest.param(seed, marks=() if seed < quick else pytest.mark.exhaustive) for seed in range(total)]
 
 
