@@ -59,6 +59,7 @@ from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
 from peercron.core.commands.tokens import CreateToken, RevokeToken
+from peercron.core.feature_level import LEVEL
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.locks import Claim, LockKind
@@ -221,7 +222,7 @@ REFUSALS: list[tuple[Command, str, str]] = [
     (
         OpenSession(info("x", level=2), 1),
         "unsupported",
-        '["member_outgrown","x","",2,4,["list",["member_runs","a",""],["member_runs","b",""]]]',
+        f'["member_outgrown","x","",2,{LEVEL},["list",["member_runs","a",""],["member_runs","b",""]]]',
     ),
     (OpenSession(info("x", runs_max=0), 1), "invalid", '["runs_max_range",1,8192,0]'),
     (OpenSession(info("a", dc="x"), 1), "conflict", '["session_details",1,"a"]'),

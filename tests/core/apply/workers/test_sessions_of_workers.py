@@ -16,6 +16,7 @@ from peercron.core.commands.members import ConfirmDown, DrainMember, Invite, Ope
 from peercron.core.commands.runs import ExpireAttempt, ExtendAttempt
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.commands.workers import RemoveWorker, WorkerReport
+from peercron.core.feature_level import LEVEL
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.members import Configuration, Seat
@@ -245,4 +246,4 @@ def test_workers_need_feature_level_4(command):
 def test_an_old_worker_joins_and_gets_no_job_above_its_level():
     state = with_workers("p", level=3)
     run_on_workers(state)
-    assert (state.level, busy_names(state)) == (4, [])
+    assert (state.level, busy_names(state)) == (LEVEL, [])
