@@ -93,6 +93,8 @@ class History:
         self._generation = machine.generation
         #: Why the file cannot be written. Empty: no problem.
         self.problem = ""
+        #: True during the pause after a failed write. Queries then do not wait for the pending rows.
+        self._is_pausing = False
         #: Rows that are not written yet.
         self._waiting: list[Unwritten] = []
         #: How many rows were taken from the state so far, and how many of those were written or dropped.
@@ -213,7 +215,7 @@ class History:
         """Wait until the first `taken` rows from the state are written. Give up after SETTLE_S, or if a write fails."""
         with suppress(TimeoutError):
             async with asyncio.timeout(SETTLE_S):
-                while (self._settled < taken or self.is_behind) and not self.problem:
+                while (self._settled < taken or self.is_behind) and not self._is_pausing:
                     self._progress.clear()
                     await self._progress.wait()
 
@@ -257,8 +259,10 @@ class History:
                 is_expected = isinstance(error, sqlite3.Error | OSError)
                 self.problem = str(error) if is_expected else f"{type(error).__name__}: {error}"
                 log.warning("history_not_written", extra={"reason": self.problem})
+                self._is_pausing = True
                 self._progress.set()
                 await asyncio.sleep(RETRY_S)
+                self._is_pausing = False
                 self._wake.set()
             else:
                 self.problem = ""

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 import sqlite3
+import threading
 from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -179,4 +182,30 @@ async def test_the_doctor_follows_the_repair(tmp_path: Path, left: tuple[Gap, ..
     await member.rows()
     assert findings() == [(check, "note")], "a restart forgets nothing"
     assert findings(REPAIRED_MS) == [(check, "note")] * len(left)
+    await member.close()
+
+
+async def test_a_query_waits_for_a_write_that_is_tried_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    member, file = await with_runs(tmp_path)
+    add, tries, may_write = file.add, [], threading.Event()
+
+    def fail_once(*arguments) -> None:
+        tries.append(arguments)
+        if len(tries) == 1:
+            raise OSError("a passing error")
+        may_write.wait(60)
+        add(*arguments)
+
+    monkeypatch.setattr(file, "add", fail_once)
+    monkeypatch.setattr(history_writer, "SETTLE_S", 60)
+    member.run(3)
+    await until(lambda: len(tries) == 2)
+    read = Mock(wraps=file.read)
+    monkeypatch.setattr(file, "read", read)
+    rows = asyncio.create_task(member.rows())
+    await asyncio.sleep(0)
+    await asyncio.to_thread(int)  # a query that did not wait has reached its thread by now
+    has_read = read.called
+    may_write.set()
+    assert (has_read, len(await rows)) == (False, 4)
     await member.close()
