@@ -79,7 +79,7 @@ class Vanishes(Job):
 
 
 class Eats(Job):
-    memory_max = "512MiB"
+    memory_max = "192MiB"
 
     def run(self, ctx: PlainRunContext) -> None:
         eaten = []

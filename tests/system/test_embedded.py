@@ -112,10 +112,14 @@ def test_new_options_replace_the_node_once_and_wrong_ones_are_logged(app) -> Non
     (second,) = app.nodes()
     app.wait_for_slots()
     assert app.nodes() == [second] != [first]
-    app.attached(APP_OPTIONS="--log-levle info")
+    assert app.log.count("node_replaced") == 1
+    wrong = app.attached(APP_OPTIONS="--log-levle info")
     until(lambda: "No such option" in app.log, "the reason")
+    until(lambda: app.log.count("INFO 127.0.0.1 node_started") == 2, "a node with the newest valid options")
     app.wait_for_slots()
-    assert app.log.count("node_replaced") == 2
+    assert app.log.count(f"node_replaced pid={wrong.pid} ") == 1
+    # Either of the other two processes starts the next node. If the older one is first, the newer one replaces it.
+    assert app.log.count("node_replaced") <= 3
 
 
 def test_the_application_goes_on_when_its_cluster_gets_tokens(app) -> None:

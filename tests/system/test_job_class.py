@@ -94,7 +94,7 @@ def test_misbehaving_classes_harm_only_themselves(tmp_path: Path) -> None:
         before = terms(cluster)
         runs = {name: start_run(cluster, name, tmp_path) for name in ("blocks", "vanishes", "eats")}
         assert (ended(cluster, runs["vanishes"])["state"], ended(cluster, runs["eats"])["state"]) == ("failed",) * 2
-        assert run_of(cluster, runs["eats"])["reason"] == "needed more than 512 MiB of memory (memory_max)"
+        assert run_of(cluster, runs["eats"])["reason"] == "needed more than 192 MiB of memory (memory_max)"
         cluster.request("PUT", "/v1/jobs/bomb", {"shell": BOMB, "processes_max": 20})
         bomb = ended(cluster, start_run(cluster, "bomb", tmp_path))
         assert (bomb["state"], "at most 20 are allowed" in bomb["reason"]) == ("failed", True)
