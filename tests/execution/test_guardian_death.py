@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 
+import peercron
 from peercron.clock import SystemClock
 from peercron.core.model.runs import AttemptState
 from peercron.execution import guardian_connection, guardian_restart, leftover_processes
@@ -263,7 +264,7 @@ async def test_the_guardian_ignores_pythonpath_and_the_working_directory(
 def test_the_guardian_imports_only_light_modules() -> None:
     """The guardian must start fast, and each shepherd is a fork of it."""
     heavy = {"asyncio", "aiohttp", "msgpack", "pysyncobj", "croniter", "logging", "subprocess", "threading", "ssl"}
-    root = str(Path(__file__).resolve().parents[2])
+    root = str(Path(peercron.__file__).parents[1])
     program = f"import sys; sys.path.append({root!r}); import peercron.execution.guardian.guardian; print(*sys.modules)"
     result = subprocess.run([sys.executable, "-I", "-S", "-c", program], capture_output=True, text=True, check=True)
     assert heavy.isdisjoint(result.stdout.split())

@@ -14,12 +14,14 @@ from typing import Any
 
 import pytest
 
+import peercron
 from peercron.execution.guardian_protocol import LineBuffer, decode, encode
 from peercron.execution.leftover_processes import claim_guardian_lock
 
 pytestmark = pytest.mark.processes
 
 ROOT = str(Path(__file__).resolve().parents[2])
+INSTALLED_IN = str(Path(peercron.__file__).parents[1])
 #: A node of release 0.3.0 starts its guardian and its workers with these programs. The node may still run after its
 #: files were upgraded, so the programs must work with the new files.
 GUARDIAN = (
@@ -41,7 +43,7 @@ def guardian(tmp_path: Path) -> Iterator[socket.socket]:
     own, guardians = socket.socketpair()
     own.settimeout(20)
     lock = claim_guardian_lock(tmp_path)
-    arguments = [ROOT, str(tmp_path), str(guardians.fileno()), str(lock), "0", "guardian-of-test"]
+    arguments = [INSTALLED_IN, str(tmp_path), str(guardians.fileno()), str(lock), "0", "guardian-of-test"]
     process = subprocess.Popen(
         [sys.executable, "-I", "-S", "-X", "utf8", "-c", GUARDIAN, *arguments],
         stdin=subprocess.DEVNULL,
