@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import logging
 import os
@@ -104,6 +105,7 @@ class GuardianProcess(asyncio.Protocol):
         #: Gets the message "ready".
         self.ready: asyncio.Future[dict[str, Any]] = asyncio.get_running_loop().create_future()
         self._transport: asyncio.Transport | None = None
+        self._channel: socket.socket | None = None
         self._unsent: list[bytes] = []
         self.disconnected = asyncio.Event()
 
@@ -158,6 +160,7 @@ class GuardianProcess(asyncio.Protocol):
     async def connect(self, channel: socket.socket, timeout_s: float) -> GuardianProcess:
         """Wait until the guardian is ready. Otherwise kill it, and raise OSError or TimeoutError."""
         channel.setblocking(False)
+        self._channel = channel
         await asyncio.get_running_loop().create_unix_connection(lambda: self, sock=channel)
         try:
             try:
@@ -231,6 +234,11 @@ class GuardianProcess(asyncio.Protocol):
             log.exception("ignored an invalid message of the guardian")
 
     def connection_lost(self, exc: Exception | None) -> None:
+        # After a failed write, asyncio reads no more. But a guardian may have sent a result just before it exited.
+        if exc is not None and self._channel is not None and self._transport is not None:
+            with contextlib.suppress(OSError):
+                while data := self._channel.recv(1 << 16):
+                    self.data_received(data)
         self._transport = None
         self.disconnected.set()
         if self.ready.done() and not self.ready.cancelled():

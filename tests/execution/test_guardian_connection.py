@@ -8,6 +8,7 @@ import os
 import socket
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -155,3 +156,15 @@ os.write(int(sys.argv[3]), json.dumps([os.getsid(0), streams, flags, sys.argv[1:
         root = Path(peercron.__file__).parents[1]
         numbers = [str(number) for number in (guardians.fileno(), lock.fileno(), SOFT_AT_START)]
         assert arguments == [str(root), str(tmp_path), *numbers, "{}", "guardian-of-a"]
+
+
+async def test_the_last_messages_of_a_guardian_arrive_although_a_write_to_it_fails() -> None:
+    own, guardians = socket.socketpair()
+    messages, exits = [], []
+    guardians.sendall(b'{"is": "ready"}\n')
+    guardian = await GuardianProcess(Mock(), messages.append, lambda: exits.append(len(messages))).connect(own, 60)
+    guardian.send({"do": "ping"})
+    guardians.sendall(b'{"is": "ended"}\n')
+    guardians.close()
+    await guardian.disconnected.wait()
+    assert (messages, exits) == ([{"is": "ended"}], [1])
