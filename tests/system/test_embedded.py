@@ -104,7 +104,7 @@ def test_two_applications_never_run_each_others_calls_whichever_ports_they_get(t
 
 
 def test_new_options_replace_the_node_once_and_wrong_ones_are_logged(app) -> None:
-    app.attached()
+    oldest = app.attached()
     app.wait_for_slots(0)
     (first,) = app.nodes()
     app.attached(APP_OPTIONS="--log-level info")
@@ -118,8 +118,8 @@ def test_new_options_replace_the_node_once_and_wrong_ones_are_logged(app) -> Non
     until(lambda: app.log.count("INFO 127.0.0.1 node_started") == 2, "a node with the newest valid options")
     app.wait_for_slots()
     assert app.log.count(f"node_replaced pid={wrong.pid} ") == 1
-    # Either of the other two processes starts the next node. If the older one is first, the newer one replaces it.
-    assert app.log.count("node_replaced") <= 3
+    # Any process may start the next node. If the oldest is first, the second replaces that node, but never the reverse.
+    assert f"node_replaced pid={oldest.pid} " not in app.log
 
 
 def test_the_application_goes_on_when_its_cluster_gets_tokens(app) -> None:
