@@ -286,7 +286,10 @@ def node_joins_at_the_end(record: ClusterRecord, job: Job, failed: Phase, after:
 
 
 def standby_moves_only_on_failure(record: ClusterRecord, job: Job) -> Violations:
-    """The job leaves a node only when that node fails, and returns when the node has been back for failback_after."""
+    """The job leaves a node only when that node fails, and returns when the node has been back for failback_after.
+
+    A node that has lost its majority has failed too: its lease has ended, and its connection to the leader is closed.
+    """
     firsts = [attempt for attempt in record.attempts_of(job) if attempt.number == 1]
     if firsts and firsts[0].node != job.order[0]:
         yield firsts[0].start_ms, f"the job started on {firsts[0].node}, not on {job.order[0]}"
@@ -294,8 +297,10 @@ def standby_moves_only_on_failure(record: ClusterRecord, job: Job) -> Violations
         if job.order.index(now.node) < job.order.index(before.node):
             if has_failed(record, now.node, now.start_ms - job.failback_ms, now.start_ms):
                 yield now.start_ms, f"the job returned to {now.node} sooner than after {job.failback_ms} ms"
-        elif now.node != before.node and not has_failed(record, before.node, before.start_ms - SLACK_MS, now.start_ms):
-            yield now.start_ms, f"the job moved from {before.node} to {now.node}, but {before.node} had not failed"
+        elif now.node != before.node:
+            between = before.start_ms - SLACK_MS, now.start_ms
+            if not has_failed(record, before.node, *between) and not lacked_quorum(record, *between):
+                yield now.start_ms, f"the job moved from {before.node} to {now.node}, but {before.node} had not failed"
     primary = job.order[0]
     returns = [after for failed, after in pairwise(record.phases) if failed.node == primary and after.joined_ms]
     for after in returns[:1]:  # only the first return, because after repeated failures the job returns later
@@ -309,6 +314,12 @@ def has_failed(record: ClusterRecord, node: str, from_ms: float, to_ms: float) -
     """Return whether the node was killed, hung or cut off at any time in this period."""
     failures = (phase for phase in record.phases if phase.node == node and phase.fault != WRONG_CLOCK)
     return any(phase.from_ms < to_ms and from_ms < phase.to_ms for phase in failures)
+
+
+def lacked_quorum(record: ClusterRecord, from_ms: float, to_ms: float) -> bool:
+    """Return whether the cluster had no majority at any time in this period."""
+    outages = (phase for phase in record.phases if not record.has_quorum(phase))
+    return any(phase.from_ms < to_ms and from_ms < phase.to_ms for phase in outages)
 
 
 def slices_run_on_their_owner(record: ClusterRecord, job: Job) -> Violations:

@@ -141,6 +141,15 @@ def test_a_correct_record_of_two_nodes_without_quorum_has_no_violation(mode: str
     assert CorrectRecord(mode, ("n1", "n2"), misfire).violations() == []
 
 
+@pytest.mark.parametrize(("nodes", "allowed"), [(("n1", "n2"), True), (NODES, False)])
+def test_a_standby_job_may_leave_a_node_that_has_lost_its_majority(nodes: tuple[str, ...], allowed: bool) -> None:
+    record = CorrectRecord("standby", nodes, "skip")
+    record.phases[1] = replace(record.phases[1], node="n2")
+    record.attempts = [edit(each, node="n1") for each in record.attempts if not 10_000 <= each.slot_ms < 22_000]
+    edit(record.attempt(22_000), node="n2")
+    assert any("but n1 had not failed" in each for each in record.violations()) != allowed
+
+
 def test_a_slot_may_be_skipped_if_the_previous_run_ended_a_little_late() -> None:
     record = CorrectRecord("contend")
     drop(record, 6_000), drop(record, 6_000), drop(record, 6_000)
