@@ -8,6 +8,8 @@ root=$PWD
 failed_steps=()
 #: More failures than this are no accident, so they are not repeated.
 REPEATS_MAX=10
+#: The exit code of pytest if it has selected no test.
+NO_TESTS=5
 
 fail() {
   echo ".ci/$script: $*" >&2
@@ -55,10 +57,14 @@ step() {
   echo "=== $name: exit code $status after $((SECONDS - began)) s"
 }
 
-# pytest_with_one_repeat PYTHON ARGUMENTS…: runs tests with real processes. Those that fail run once more, one by one.
+# pytest_with_one_repeat PYTHON ARGUMENTS…: runs tests with real processes, those with the marker `alone` one by one at
+# the end. Those that fail run once more, one by one.
 pytest_with_one_repeat() {
-  local pytest=("$1" -m pytest -q "${@:2}") status=0
-  "${pytest[@]}" || status=$?
+  local pytest=("$1" -m pytest -q "${@:2}") status=0 alone=0 files
+  "${pytest[@]}" -m "not alone" || status=$?
+  mapfile -t files < <(grep -rlE --include='test_*.py' '^(@|pytestmark = .*)pytest\.mark\.alone' tests)
+  ((${#files[@]} == 0)) || "${pytest[@]}" -n 0 -m alone "${files[@]}" || alone=$?
+  ((alone == NO_TESTS || alone <= status)) || status=$alone
   ((status == 1)) || return "$status"
   (($(grep -c '"outcome": "failed"' "${PYTEST_ADDOPTS##*--results=}") <= REPEATS_MAX)) || return 1
   "${pytest[@]}" -n 0 --last-failed --last-failed-no-failures none

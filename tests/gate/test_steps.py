@@ -57,6 +57,27 @@ def test_a_few_failed_tests_are_repeated_once(tmp_path, tests, times, calls, sta
     assert told in done.stdout
 
 
+ALONE = """
+import os
+
+def test_beside_others():
+    assert "PYTEST_XDIST_WORKER" in os.environ
+
+@pytest.mark.alone
+def test_alone():
+    assert ("PYTEST_XDIST_WORKER" not in os.environ) == {passes}
+"""
+
+
+@pytest.mark.parametrize(
+    ("passes", "status", "told"), [(True, 0, "2 passed, 0 failed"), (False, 1, "1 passed, 1 failed")]
+)
+def test_a_test_that_needs_the_processors_runs_without_others(tmp_path, passes, status, told):
+    commands = 'step nodes pytest_with_one_repeat "$PYTHON" -n 1\nfinish "$PYTHON"'
+    done = script(tmp_path, commands, {"tests/test_a.py": ALONE.format(passes=passes)})
+    assert (done.returncode, told in done.stdout, "mend them" in done.stdout) == (status, True, False), done.stdout
+
+
 def test_a_step_that_fails_outside_of_a_test_fails_the_script_after_the_other_steps(tmp_path):
     done = script(tmp_path, 'step first false\nstep second true\nfinish "$PYTHON"', {})
     assert done.returncode == 1

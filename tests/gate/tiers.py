@@ -40,6 +40,7 @@ def pytest_configure(config: pytest.Config) -> None:
     for tier, need in TIERS.items():
         config.addinivalue_line("markers", f"{tier}: {need}")
     config.addinivalue_line("markers", f"{EXHAUSTIVE}: too long for the gate, such as a further seed")
+    config.addinivalue_line("markers", "alone: needs the processors for itself; the gate runs no other test beside it")
     config.pluginmanager.register(ProcessGuard())
 
 

@@ -5,7 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
+import pytest
+
 from tests.system.modes_under_faults import FAULTS, cluster_with_modes, report
+
+# The jobs start 15 processes a second, and each run must end before the next slot.
+pytestmark = pytest.mark.alone
 
 
 def check(folder: Path, nodes: int, faults: Sequence[str] = FAULTS) -> None:
