@@ -2,7 +2,7 @@
 
     python -m benchmarks.scale.dashboard [--jobs 5000] [--workers 2000] [--idle-seconds 60]
 
-The cluster is that of the tests (`tests/ui/scene.py`), with three members and further jobs. For the traffic, its
+The cluster is that of the tests (`tests/dashboard/scene.py`), with three members and further jobs. For the traffic, its
 schedules are paused, so that nothing changes, and the browser reaches it through a relay that counts bytes.
 """
 
@@ -16,8 +16,8 @@ from pathlib import Path
 
 from benchmarks.support.cluster import temporary_folder
 from benchmarks.support.report import markdown_table
-from tests.ui.browser import Page, browser
-from tests.ui.scene import Scene, scene_in, sign_in
+from tests.dashboard.browser import Page, browser
+from tests.dashboard.scene import Scene, scene_in, sign_in
 
 #: Address of a view -> selector of its first rows.
 VIEWS = {

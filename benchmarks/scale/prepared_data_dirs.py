@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
 
-from peercron.config.settings import load
 from peercron.consensus.configurations import encode
 from peercron.consensus.file_operations import FolderDisk
 from peercron.consensus.journal import Journal
@@ -25,11 +24,12 @@ from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.core.schedule.slots import next_slot
-from peercron.history.history_file import HistoryFile, Retention
 from peercron.node.data_dir import DataDir
+from peercron.node.history.history_file import HistoryFile, Retention
 from peercron.node.injected_dependencies import HISTORY
 from peercron.node.open_data_dir import founders
 from peercron.node.state_machine import StateMachine
+from peercron.system.config.settings import load
 
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS

@@ -20,12 +20,12 @@ from collections import Counter
 from pathlib import Path
 from typing import cast
 
-from peercron.config.worker_settings import WorkerSettings
 from peercron.core.model.runs import AttemptState
 from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.execution.interfaces import AttemptResult, Executor
-from peercron.host.locked_directory import LockedDirectory
-from peercron.host.open_files_limit import raise_soft_limit
+from peercron.system.config.worker_settings import WorkerSettings
+from peercron.system.host.locked_directory import LockedDirectory
+from peercron.system.host.open_files_limit import raise_soft_limit
 from peercron.worker import worker
 from peercron.worker.connections import ConnectFailed, Connector
 from peercron.worker.injected_dependencies import OnFinished, OnStarted, WorkerDependencies

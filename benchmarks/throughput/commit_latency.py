@@ -24,9 +24,9 @@ from typing import Any, Final
 
 from benchmarks.support.cluster import free_ports, temporary_folder
 from benchmarks.support.report import machine_facts, percentile, write_json
-from peercron.config.settings import load
 from peercron.core.commands.shared_state import PutKey
 from peercron.node import Node, NodeApi
+from peercron.system.config.settings import load
 
 VALUE: Final = b"x" * 100
 WARM_UP_PROPOSALS: Final = 200

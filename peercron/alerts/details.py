@@ -25,15 +25,15 @@ from peercron.core.queries.packed_runs import has_outcome, unpack_entry
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.workers import workers_of
 from peercron.core.terminal_text import last_unindented_line
-from peercron.core.views.disconnected_attempts import confirm_down_advice, earliest_move_ms
-from peercron.core.views.history import nodes_in_words
-from peercron.core.views.name_lists import first_names
-from peercron.core.views.shard_lines import SHARDS_TOLD_MAX, counts_line, failed_count, group_lines
-from peercron.core.views.shard_summaries import ERROR_CHARS_MAX, shard_rows, shard_summary
-from peercron.core.views.workers import missed_workers
-from peercron.text.control_characters import printable
-from peercron.text.credentials import without_run_tokens
+from peercron.system.text.control_characters import printable
+from peercron.system.text.credentials import without_run_tokens
 from peercron.units import counted, format_duration, span
+from peercron.views.disconnected_attempts import confirm_down_advice, earliest_move_ms
+from peercron.views.history import nodes_in_words
+from peercron.views.name_lists import first_names
+from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line, failed_count, group_lines
+from peercron.views.shard_summaries import ERROR_CHARS_MAX, shard_rows, shard_summary
+from peercron.views.workers import missed_workers
 
 #: A message quotes at most this many lines of the output of a failed run.
 OUTPUT_LINES: Final = 20

@@ -19,12 +19,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from peercron.alerts import sendmail_socket
 from peercron.alerts.failures import NotSent, Rejected
 from peercron.alerts.smtp import Receipt, submit
-from peercron.config.mail_server import ascii_domain, parse_mail_server, read_password
+from peercron.system.config.mail_server import ascii_domain, parse_mail_server, read_password
 
 if TYPE_CHECKING:  # a worker sends mail without the modules of alerts
     from peercron.alerts.message import Message
-    from peercron.config.settings import Settings
-    from peercron.config.worker_settings import WorkerSettings
+    from peercron.system.config.settings import Settings
+    from peercron.system.config.worker_settings import WorkerSettings
 
 #: Time limit for each answer of a mail server, and for the sendmail program.
 SERVER_S: Final = 15.0

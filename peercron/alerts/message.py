@@ -8,14 +8,14 @@ from typing import Final, NamedTuple
 
 from peercron.alerts.details import Context, Details, clipped, details_of
 from peercron.alerts.wording import OVER, deciding, local_time, sentence, thing_of, title_of, title_of_subject
-from peercron.api.history import Report
 from peercron.core.apply.alerts.problems import problem_id
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OF_JOBS, REPORTED, Notice, NoticeKind, ProblemKind
 from peercron.core.names import short_name
 from peercron.core.reasons import coded
-from peercron.text.control_characters import printable
-from peercron.text.credentials import without_run_tokens
+from peercron.formats.api.history import Report
+from peercron.system.text.control_characters import printable
+from peercron.system.text.credentials import without_run_tokens
 from peercron.units import counted
 
 #: A message describes at most this many subjects in detail. Further subjects get one line each.

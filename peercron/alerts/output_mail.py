@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from peercron.alerts.daemon_threads import in_daemon_thread
 from peercron.alerts.failures import NotSent, Rejected
 from peercron.alerts.mail import Letter, MailSettings, send_mail
-from peercron.text.credentials import without_run_tokens
+from peercron.system.text.credentials import without_run_tokens
 
 #: A mail that cannot be sent is tried again for this long. A restart of the node restarts this period.
 TRIED_S_MAX: Final = 24 * 3_600.0

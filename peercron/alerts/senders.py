@@ -27,8 +27,8 @@ from peercron.alerts.smtp import Receipt
 from peercron.alerts.wording import OVER
 from peercron.clock import SystemClock
 from peercron.core.model.alerts import Channel, ChannelKind, Notice, Problem
-from peercron.host.file_status import is_file
-from peercron.host.references import Unresolved, resolve_reference
+from peercron.system.host.file_status import is_file
+from peercron.system.host.references import Unresolved, resolve_reference
 
 #: The time limit for sending a message is SEND_S, plus NOTICE_S for each notice in it. The shell command of a channel
 #: is killed after SEND_S, whatever the number of notices.

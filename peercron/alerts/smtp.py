@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
 from peercron.alerts.failures import NotSent, Rejected
-from peercron.config.mail_server import MailServer
+from peercron.system.config.mail_server import MailServer
 
 #: Answers to DATA that concern the sender or the login, not the mail.
 _NOT_OF_THE_MAIL: Final = frozenset({530, 535, 538})

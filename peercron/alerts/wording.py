@@ -10,9 +10,9 @@ from peercron.core.model.alerts import COUNTED, OF_JOBS, OF_NODES, Notice, Notic
 from peercron.core.names import short_name
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import zone_named
-from peercron.core.views.json_rows import instant
-from peercron.text.control_characters import printable
-from peercron.text.credentials import without_run_tokens
+from peercron.system.text.control_characters import printable
+from peercron.system.text.credentials import without_run_tokens
+from peercron.views.json_rows import instant
 
 #: Kinds of notices which say that a problem is over.
 OVER: Final = frozenset({NoticeKind.RECOVERED, NoticeKind.GONE, NoticeKind.ENDED})

@@ -10,8 +10,8 @@ from peercron.apscheduler.triggers.base import BaseTrigger
 from peercron.clock import SystemClock
 from peercron.core.schedule.slots import next_slot
 from peercron.core.schedule.zones import zone_named
-from peercron.jobspec.parse import read_job
-from peercron.text.json_conversion import JsonValue
+from peercron.formats.jobspec.parse import read_job
+from peercron.system.text.json_conversion import JsonValue
 from peercron.units import instant_ms
 
 

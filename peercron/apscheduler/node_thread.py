@@ -23,7 +23,7 @@ from peercron.core.limits import PAUSE_MS_MAX
 from peercron.embedded import NodeInThread, server_processes, start_in_thread
 from peercron.embedded.node_for_threads import call_at_exit
 from peercron.errors import PeercronError, Refused
-from peercron.host.systems import is_linux
+from peercron.system.host.systems import is_linux
 from peercron.units import counted
 
 #: Owner of all jobs that schedulers add.

@@ -16,8 +16,8 @@ from typing import Any
 
 import click
 
-from peercron.cli.run_node import node
-from peercron.cli.run_worker import worker
+from peercron.cli.cluster.run_node import node
+from peercron.cli.cluster.run_worker import worker
 from peercron.errors import ConfigError, Problem
 
 
@@ -34,7 +34,7 @@ def main() -> None:
     signal.pthread_sigmask(signal.SIG_SETMASK, ())  # some servers block signals in the thread that starts the node
     folder, lock, listener, spec = sys.argv[1:]
     # The import contract `cli` in pyproject.toml forbids an `import` statement here.
-    run = import_module("peercron.daemon.host_node.run").run
+    run = import_module("peercron.embedded.host_node.run").run
     asked = json.loads(spec)
     read = partial(read_options, command=worker if asked["is_worker"] else node)
     sys.exit(run(Path(folder), int(lock), int(listener), asked, read))

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import click
 
-from peercron.cli.completion import named
+from peercron.cli.administration.completion import named
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, R, print_message, print_rows, printed_rows
 from peercron.cli.route_paths import resource_path

@@ -12,15 +12,15 @@ import click
 
 from peercron.client.default_addresses import HTTP_PORT, default_addresses
 from peercron.errors import Unreachable
-from peercron.host.systems import is_linux
-from peercron.text.decoding import TextError, decode_text
+from peercron.system.host.systems import is_linux
+from peercron.system.text.decoding import TextError, decode_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from peercron.api.endpoint import Endpoint, In, Out
     from peercron.client import Connection
     from peercron.client.application import Location
+    from peercron.formats.api.endpoint import Endpoint, In, Out
 
 #: The longest duration that an option accepts. A limit is needed because sockets reject timeouts of 300 years or more.
 DURATION_S_MAX = 366 * 86_400.0
@@ -92,8 +92,8 @@ class Options:
     def call(self, endpoint: Endpoint[In, Out], given: In, path: Mapping[str, str] | None = None, **more: Any) -> Out:
         """Return the response to a write. `path` has the parameters of the path.
 
-        Importing `peercron.api` takes tens of milliseconds. So a command imports it inside its function, and a command
-        that only reads uses `get`, and imports the type of the response only for type checking.
+        Importing `peercron.formats.api` takes tens of milliseconds. So a command imports it inside its function, and a
+        command that only reads uses `get`, and imports the type of the response only for type checking.
         """
         from peercron.client.endpoints import call_blocking
 

@@ -19,7 +19,7 @@ from peercron.cli.options import Options
 from peercron.cli.terminal.lines import wrap
 from peercron.cli.terminal.tables import Column as Column
 from peercron.cli.terminal.tables import Layout, Line, lay_out
-from peercron.text.control_characters import printable
+from peercron.system.text.control_characters import printable
 
 Row = Mapping[str, Any]
 R = TypeVar("R", bound=Mapping[str, object])

@@ -10,8 +10,8 @@ from urllib.parse import quote
 from peercron.errors import NoLeader, Unreachable
 
 if TYPE_CHECKING:
-    from peercron.api.streams import KeyChange
     from peercron.client import Connection
+    from peercron.formats.api.streams import KeyChange
 
 #: Pause before a broken stream is resumed.
 PAUSE_S = 0.3

@@ -19,17 +19,19 @@ from peercron.version import __version__
 #: Heading in the help -> name -> command.
 SECTIONS = {
     "Run a cluster": {
-        "demo": LazyCommand("peercron.cli.demo:demo", "Run a cluster with sample jobs on this machine."),
+        "demo": LazyCommand("peercron.cli.cluster.demo:demo", "Run a cluster with sample jobs on this machine."),
         "node": LazyCommand(
-            "peercron.cli.run_node:node", "Run a node in the foreground. Short form: peercron --peers …"
+            "peercron.cli.cluster.run_node:node", "Run a node in the foreground. Short form: peercron --peers …"
         ),
-        "member": LazyCommand("peercron.cli.members:member", "Add, remove and drain members; transfer leadership."),
-        "worker": LazyCommand("peercron.cli.workers:worker", "Run a worker; list, drain and remove workers."),
+        "member": LazyCommand(
+            "peercron.cli.cluster.members:member", "Add, remove and drain members; transfer leadership."
+        ),
+        "worker": LazyCommand("peercron.cli.cluster.workers:worker", "Run a worker; list, drain and remove workers."),
         "reload": LazyCommand(
-            "peercron.cli.reload_modules:reload_modules", "Let the nodes import their Python modules again."
+            "peercron.cli.cluster.reload_modules:reload_modules", "Let the nodes import their Python modules again."
         ),
-        "pause": LazyCommand("peercron.cli.cluster_pause:pause", "Pause the schedules of all jobs."),
-        "resume": LazyCommand("peercron.cli.cluster_pause:resume", "End `peercron pause`."),
+        "pause": LazyCommand("peercron.cli.cluster.cluster_pause:pause", "Pause the schedules of all jobs."),
+        "resume": LazyCommand("peercron.cli.cluster.cluster_pause:resume", "End `peercron pause`."),
     },
     "Define and run jobs": {
         "job": LazyCommand("peercron.cli.jobs.commands:job", "Manage jobs: add, apply, list, run, pause, explain, …"),
@@ -39,48 +41,71 @@ SECTIONS = {
         "plan": LazyCommand(
             "peercron.cli.jobs.jobs_toml:plan", "Short for `job plan`: show what `apply` would change."
         ),
-        "crontab": LazyCommand("peercron.cli.crontab:crontab", "Check crontab files, and import them as jobs."),
-        "run": LazyCommand("peercron.cli.runs:run", "Show, cancel and retry runs, and read their output."),
+        "crontab": LazyCommand(
+            "peercron.cli.jobs.crontab.commands:crontab", "Check crontab files, and import them as jobs."
+        ),
+        "run": LazyCommand("peercron.cli.jobs.runs:run", "Show, cancel and retry runs, and read their output."),
         "flow": LazyCommand(
-            "peercron.cli.flows.commands:flow", "Show, retry and cancel flows: chains of dependent runs."
+            "peercron.cli.jobs.flows.commands:flow", "Show, retry and cancel flows: chains of dependent runs."
         ),
-        "event": LazyCommand("peercron.cli.events:event", "Emit an event that starts jobs."),
+        "event": LazyCommand("peercron.cli.monitoring.events:event", "Emit an event that starts jobs."),
         "calendar": LazyCommand(
-            "peercron.cli.calendars.commands:calendar", "Manage the days on which jobs run or do not run."
+            "peercron.cli.jobs.calendars.commands:calendar", "Manage the days on which jobs run or do not run."
         ),
-        "pool": LazyCommand("peercron.cli.pools:pool", "Let several jobs share one limit on concurrent runs."),
+        "pool": LazyCommand("peercron.cli.jobs.pools:pool", "Let several jobs share one limit on concurrent runs."),
     },
     "See what happens": {
-        "status": LazyCommand("peercron.cli.status:status", "Show the leader, the members and the workers."),
-        "top": LazyCommand("peercron.cli.top.command:top", "Show runs, queues, locks and events on a live screen."),
-        "report": LazyCommand(
-            "peercron.cli.history.activity_report:report", "Show what has happened since last evening."
+        "status": LazyCommand("peercron.cli.monitoring.status:status", "Show the leader, the members and the workers."),
+        "top": LazyCommand(
+            "peercron.cli.monitoring.top.command:top", "Show runs, queues, locks and events on a live screen."
         ),
-        "doctor": LazyCommand("peercron.cli.doctor:doctor", "Find problems of the cluster, and say how to solve them."),
-        "logs": LazyCommand("peercron.cli.history.log_search:logs", "Search the output of all runs."),
-        "events": LazyCommand("peercron.cli.events:events", "Show past events of the cluster, or follow new ones."),
-        "health": LazyCommand("peercron.cli.health_checks:health", "Show the results of the jobs' health checks."),
-        "alert": LazyCommand("peercron.cli.alerts.commands:alert", "Show open problems, and choose who gets alerts."),
-        "channel": LazyCommand("peercron.cli.alerts.channels:channel", "Manage channels for alerts: mail, chat, …"),
+        "report": LazyCommand(
+            "peercron.cli.monitoring.history.activity_report:report", "Show what has happened since last evening."
+        ),
+        "doctor": LazyCommand(
+            "peercron.cli.monitoring.doctor:doctor", "Find problems of the cluster, and say how to solve them."
+        ),
+        "logs": LazyCommand("peercron.cli.monitoring.history.log_search:logs", "Search the output of all runs."),
+        "events": LazyCommand(
+            "peercron.cli.monitoring.events:events", "Show past events of the cluster, or follow new ones."
+        ),
+        "health": LazyCommand(
+            "peercron.cli.monitoring.health_checks:health", "Show the results of the jobs' health checks."
+        ),
+        "alert": LazyCommand(
+            "peercron.cli.monitoring.alerts.commands:alert", "Show open problems, and choose who gets alerts."
+        ),
+        "channel": LazyCommand(
+            "peercron.cli.monitoring.alerts.channels:channel", "Manage channels for alerts: mail, chat, …"
+        ),
     },
     "Coordinate programs": {
-        "lock": LazyCommand("peercron.cli.locks:lock", "Run a command under a lock; show and release locks."),
-        "queue": LazyCommand("peercron.cli.queues:queue", "Use task queues: put, get, ack, peek, replay, …"),
-        "state": LazyCommand("peercron.cli.shared_state:state", "Read, write and watch the shared key-value state."),
+        "lock": LazyCommand(
+            "peercron.cli.coordination.locks:lock", "Run a command under a lock; show and release locks."
+        ),
+        "queue": LazyCommand(
+            "peercron.cli.coordination.queues:queue", "Use task queues: put, get, ack, peek, replay, …"
+        ),
+        "state": LazyCommand(
+            "peercron.cli.coordination.shared_state:state", "Read, write and watch the shared key-value state."
+        ),
     },
     "Administer": {
-        "token": LazyCommand("peercron.cli.tokens:token", "Create, list and revoke access tokens."),
-        "snapshot": LazyCommand("peercron.cli.snapshots:snapshot", "Save the whole cluster to a file, or restore it."),
+        "token": LazyCommand("peercron.cli.administration.tokens:token", "Create, list and revoke access tokens."),
+        "snapshot": LazyCommand(
+            "peercron.cli.administration.snapshots:snapshot", "Save the whole cluster to a file, or restore it."
+        ),
         "recover": LazyCommand(
-            "peercron.cli.recover:recover", "Start a new cluster from one node if the majority is lost."
+            "peercron.cli.administration.recover:recover", "Start a new cluster from one node if the majority is lost."
         ),
         "config": LazyCommand(
-            "peercron.cli.show_config:config", "Show the effective node settings and where each comes from."
+            "peercron.cli.administration.show_config:config",
+            "Show the effective node settings and where each comes from.",
         ),
         "completion": LazyCommand(
-            "peercron.cli.completion:completion", "Print the completion script for bash, zsh or fish."
+            "peercron.cli.administration.completion:completion", "Print the completion script for bash, zsh or fish."
         ),
-        "version": LazyCommand("peercron.cli.version:version", "Print the version."),
+        "version": LazyCommand("peercron.cli.administration.version:version", "Print the version."),
     },
 }
 COMMANDS = commands_of(SECTIONS)

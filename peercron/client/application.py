@@ -13,15 +13,15 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
-from peercron.api.credentials import root_credential
 from peercron.client import node_directory
 from peercron.client.default_addresses import default_addresses
 from peercron.client.node_directory import DEFAULT_FOLDER, DEVELOPMENT, RECORD, START_LOCK, NodeRecord
 from peercron.clock import SystemClock
 from peercron.errors import ConfigError, Problem
-from peercron.host.systems import is_linux
-from peercron.net.address import is_loopback
-from peercron.text.decoding import TextError, decode_text
+from peercron.formats.api.credentials import root_credential
+from peercron.system.host.systems import is_linux
+from peercron.system.net.address import is_loopback
+from peercron.system.text.decoding import TextError, decode_text
 
 #: How long a request waits for a node that is starting, before its own timeout begins. POLL_S is the pause meanwhile.
 START_S, POLL_S = 30.0, 0.05

@@ -37,7 +37,7 @@ from peercron.errors import (
     Refused,
     Unreachable,
 )
-from peercron.text.credentials import shown_address
+from peercron.system.text.credentials import shown_address
 
 T = TypeVar("T")
 _CHUNK_BYTES = 64 * 1024

@@ -6,8 +6,6 @@ import os
 from collections.abc import AsyncGenerator, Sequence
 from types import TracebackType
 
-from peercron.api import cluster
-from peercron.api.endpoint import NoQuery
 from peercron.client import application
 from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.connection import AsyncConnection, Finder
@@ -23,6 +21,8 @@ from peercron.client.queues import Queue
 from peercron.client.request_encoding import seconds
 from peercron.client.session import SessionManager
 from peercron.client.shared_state import State
+from peercron.formats.api import cluster
+from peercron.formats.api.endpoint import NoQuery
 from peercron.units import Duration
 
 

@@ -14,7 +14,6 @@ from typing import Any, Final, NamedTuple
 import aiohttp
 from yarl import URL
 
-from peercron.api.frames import PATH as FRAMES_PATH
 from peercron.client.application import KEPT_S, POLL_S, START_S, Location
 from peercron.client.blocking_connection import Answer, is_base_url
 from peercron.client.errors import (
@@ -35,7 +34,8 @@ from peercron.client.idempotency import IDEMPOTENCY_LEVEL, STATUS
 from peercron.client.request_encoding import Request, authorization, encode_body, path_header
 from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Problem, Unreachable
-from peercron.text.credentials import shown_address, without_passwords
+from peercron.formats.api.frames import PATH as FRAMES_PATH
+from peercron.system.text.credentials import shown_address, without_passwords
 
 #: Timeout for connecting to a node.
 CONNECT_S: Final = 2.0

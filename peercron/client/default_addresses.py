@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from peercron.net.address import host_in_proc, join_address
+from peercron.system.net.address import host_in_proc, join_address
 
 HTTP_PORT: Final = 8400
 DEFAULT_ADDRESS: Final = f"http://127.0.0.1:{HTTP_PORT}"

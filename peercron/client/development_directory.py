@@ -23,7 +23,7 @@ from typing import Final
 
 from peercron.client import node_directory
 from peercron.client.node_directory import DEVELOPMENT, RECORD, NodeRecord
-from peercron.host.file_status import exists
+from peercron.system.host.file_status import exists
 
 SCHEDULING, SERVING, SCRATCH = "scheduling", "serving", "scratch"
 #: A test of a lock holds a shared lock for a moment. `try_lock` waits this long for such tests.

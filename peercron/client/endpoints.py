@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from peercron.api.endpoint import Endpoint, In, Out
-from peercron.api.field_types import JsonObject, Query
 from peercron.client.request_encoding import quoted
+from peercron.formats.api.endpoint import Endpoint, In, Out
+from peercron.formats.api.field_types import JsonObject, Query
 
 if TYPE_CHECKING:
     from peercron.client.blocking_connection import Connection
@@ -42,7 +42,7 @@ async def call(
 def path_of(endpoint: Endpoint[Any, Any], parameters: Mapping[str, str] | None = None) -> str:
     """Return the path of an endpoint with these parameters.
 
-    >>> from peercron.api import tokens
+    >>> from peercron.formats.api import tokens
     >>> path_of(tokens.REVOKE, {"name": "a/b"})
     '/v1/tokens/a%2Fb'
     """
@@ -55,7 +55,7 @@ def arguments_of(given: JsonObject | Query) -> dict[str, Any]:
     Fields that have their default are left out, so that a node of an older release accepts a request that needs no
     newer field.
 
-    >>> from peercron.api import tokens
+    >>> from peercron.formats.api import tokens
     >>> arguments_of(tokens.RevokeQuery(open=True)), arguments_of(tokens.RevokeQuery())
     ({'params': {'open': '1'}}, {})
     """

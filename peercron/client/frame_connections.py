@@ -13,7 +13,10 @@ import aiohttp
 import msgspec
 from yarl import URL
 
-from peercron.api.frames import (
+from peercron.client.errors import TIMED_OUT, no_response_error, reason_of
+from peercron.client.request_encoding import Request, encode_body
+from peercron.errors import PeercronError, Unreachable
+from peercron.formats.api.frames import (
     ACCEPTED,
     MESSAGE_BYTES_MAX,
     PENDING_MAX,
@@ -23,10 +26,7 @@ from peercron.api.frames import (
     ResponseFrame,
     Responses,
 )
-from peercron.client.errors import TIMED_OUT, no_response_error, reason_of
-from peercron.client.request_encoding import Request, encode_body
-from peercron.errors import PeercronError, Unreachable
-from peercron.text.credentials import shown_address
+from peercron.system.text.credentials import shown_address
 
 #: Path of the shared state.
 _KEYS: Final = "/v1/state/"

@@ -7,16 +7,16 @@ from collections.abc import Awaitable, Mapping
 from datetime import datetime
 from typing import Final, cast
 
-from peercron.api import flows as flows_api
-from peercron.api import jobs as jobs_api
-from peercron.api import runs as runs_api
-from peercron.api.endpoint import NoFields, NoQuery
 from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import arguments_of, call, path_of
 from peercron.client.json_types import FlowView, JobView, RunView
 from peercron.client.request_encoding import checked_name, format_duration, seconds
 from peercron.errors import Refused
-from peercron.text.json_conversion import definition_json, to_json, to_param
+from peercron.formats.api import flows as flows_api
+from peercron.formats.api import jobs as jobs_api
+from peercron.formats.api import runs as runs_api
+from peercron.formats.api.endpoint import NoFields, NoQuery
+from peercron.system.text.json_conversion import definition_json, to_json, to_param
 from peercron.units import Duration
 
 #: How long one request waits for a run to change.

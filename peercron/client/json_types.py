@@ -5,17 +5,17 @@
 
 from __future__ import annotations
 
-from peercron.api.cluster import Status as Status
-from peercron.api.flows import FlowView as FlowView
-from peercron.api.flows import StepView as StepView
-from peercron.api.jobs import JobDefinition as JobDefinition
-from peercron.api.jobs import JobView as JobView
-from peercron.api.jobs import LedgerEntry as LedgerEntry
-from peercron.api.members import MemberView as MemberView
-from peercron.api.queues import QueueView as QueueView
-from peercron.api.runs import AttemptView as AttemptView
-from peercron.api.runs import PayloadView as PayloadView
-from peercron.api.runs import RunView as RunView
-from peercron.api.runs import ShardView as ShardView
-from peercron.api.streams import EventView as EventView
-from peercron.text.json_conversion import JsonValue as JsonValue
+from peercron.formats.api.cluster import Status as Status
+from peercron.formats.api.flows import FlowView as FlowView
+from peercron.formats.api.flows import StepView as StepView
+from peercron.formats.api.jobs import JobDefinition as JobDefinition
+from peercron.formats.api.jobs import JobView as JobView
+from peercron.formats.api.jobs import LedgerEntry as LedgerEntry
+from peercron.formats.api.members import MemberView as MemberView
+from peercron.formats.api.queues import QueueView as QueueView
+from peercron.formats.api.runs import AttemptView as AttemptView
+from peercron.formats.api.runs import PayloadView as PayloadView
+from peercron.formats.api.runs import RunView as RunView
+from peercron.formats.api.runs import ShardView as ShardView
+from peercron.formats.api.streams import EventView as EventView
+from peercron.system.text.json_conversion import JsonValue as JsonValue

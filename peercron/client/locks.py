@@ -12,7 +12,6 @@ from typing import Final, TypedDict
 
 import msgspec
 
-from peercron.api import locks as api
 from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import arguments_of, call, path_of
@@ -21,6 +20,7 @@ from peercron.client.request_encoding import format_duration, name_parameters, s
 from peercron.client.session import CLOSED, Session, SessionManager
 from peercron.clock import LeaseClock
 from peercron.errors import LeaseLost, NoLeader, Refused, Unreachable
+from peercron.formats.api import locks as api
 from peercron.units import Duration
 
 #: The longest wait that a node accepts. A client that waits longer must ask again, and moves to the end of the queue.

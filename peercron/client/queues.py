@@ -11,8 +11,6 @@ from collections.abc import AsyncGenerator, Iterator, Mapping
 from types import TracebackType
 from typing import Final, TypeVar
 
-from peercron.api import queues as api
-from peercron.api.endpoint import Endpoint, In, NoQuery, Out
 from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import call
 from peercron.client.leases import TRANSIENT, Grant, Lease, RenewedLease
@@ -20,7 +18,9 @@ from peercron.client.request_encoding import format_duration, name_parameters, n
 from peercron.client.session import SessionManager
 from peercron.clock import LeaseClock
 from peercron.errors import LeaseLost, PeercronError, Refused
-from peercron.text.json_conversion import JsonValue, StoredValue, from_json
+from peercron.formats.api import queues as api
+from peercron.formats.api.endpoint import Endpoint, In, NoQuery, Out
+from peercron.system.text.json_conversion import JsonValue, StoredValue, from_json
 from peercron.units import Duration
 
 T = TypeVar("T")

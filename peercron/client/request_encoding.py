@@ -11,7 +11,7 @@ from datetime import timedelta
 from urllib.parse import quote
 
 from peercron.errors import ConfigError, Problem
-from peercron.text.json_conversion import to_json
+from peercron.system.text.json_conversion import to_json
 from peercron.units import DURATION_FORM, Duration, parse_duration_ms
 
 DEFAULT_NAMESPACE = "default"

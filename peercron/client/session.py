@@ -7,8 +7,6 @@ from collections import Counter
 from contextlib import suppress
 from typing import Final
 
-from peercron.api import client_sessions as api
-from peercron.api.endpoint import NoQuery
 from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import call, path_of
 from peercron.client.leases import TRANSIENT, Grant, Lease, OnLost, RenewedLease
@@ -16,6 +14,8 @@ from peercron.client.request_encoding import format_duration
 from peercron.clock import Clock, LeaseClock
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.errors import Refused
+from peercron.formats.api import client_sessions as api
+from peercron.formats.api.endpoint import NoQuery
 
 #: After a client has lost a lease, the cluster may count the lease as held for up to TTLS_MAX * TTL + DELAY_S: one TTL
 #: at the old leader, DELAY_S for an election, and one TTL at the new leader.

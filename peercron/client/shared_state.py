@@ -9,9 +9,6 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final, TypeVar, cast
 
-from peercron.api import shared_state as api
-from peercron.api.endpoint import NoQuery
-from peercron.api.streams import KeyChange, KeyValue
 from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import arguments_of, call, path_of
 from peercron.client.events import RETRY_S, stream_rows
@@ -25,7 +22,10 @@ from peercron.client.request_encoding import (
     revision_header,
 )
 from peercron.errors import Refused
-from peercron.text.json_conversion import StoredValue, from_json
+from peercron.formats.api import shared_state as api
+from peercron.formats.api.endpoint import NoQuery
+from peercron.formats.api.streams import KeyChange, KeyValue
+from peercron.system.text.json_conversion import StoredValue, from_json
 from peercron.units import Duration
 
 T = TypeVar("T")

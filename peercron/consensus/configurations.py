@@ -17,8 +17,8 @@ from peercron.consensus.log_entry import CONFIGURATION, Entry
 from peercron.core.limits import MEMBERS_MAX
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.errors import TooOld
-from peercron.wire.codec import UnknownRow, from_plain, to_plain
-from peercron.wire.untyped_msgpack import pack, unpack
+from peercron.formats.wire.codec import UnknownRow, from_plain, to_plain
+from peercron.formats.wire.untyped_msgpack import pack, unpack
 
 FORMAT = 1
 

@@ -19,7 +19,7 @@ from peercron.consensus.replica import Replica
 from peercron.consensus.snapshotter import SNAPSHOT_JOURNAL_BYTES, Snapshotter
 from peercron.consensus.step_output import Output
 from peercron.errors import NoLeader, PeercronError
-from peercron.telemetry.counters import Counters
+from peercron.system.telemetry.counters import Counters
 
 log = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
-from peercron.host.full_disk_errors import raise_disk_full
+from peercron.system.host.full_disk_errors import raise_disk_full
 
 #: The space of a large removed file is freed in steps of this many bytes.
 FREED_AT_ONCE: Final = 4 << 20

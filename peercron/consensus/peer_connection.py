@@ -10,11 +10,11 @@ from collections.abc import Mapping
 from typing import Any, Final, Protocol
 
 from peercron.errors import PeerRejected
-from peercron.net.local_users import Sender, sender_of
-from peercron.net.tls.certificate_hosts import is_valid_for
-from peercron.net.tls.handshake_errors import reason_of
-from peercron.wire.frames import NONCE_BYTES, Channel, Claim, Credentials
-from peercron.wire.untyped_msgpack import pack, unpack
+from peercron.formats.wire.frames import NONCE_BYTES, Channel, Claim, Credentials
+from peercron.formats.wire.untyped_msgpack import pack, unpack
+from peercron.system.net.local_users import Sender, sender_of
+from peercron.system.net.tls.certificate_hosts import is_valid_for
+from peercron.system.net.tls.handshake_errors import reason_of
 
 #: Time limit for a peer to prove that it has the cluster's secret, and for a rejected peer to close the connection.
 HANDSHAKE_TIMEOUT_S: Final = 2.0

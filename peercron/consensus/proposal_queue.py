@@ -11,7 +11,7 @@ from peercron.consensus.leadership_transfer import LeadershipTransfer
 from peercron.consensus.messages import BATCH_BYTES_MAX, Message, batches
 from peercron.consensus.raft import Kernel
 from peercron.consensus.step_output import Outbox
-from peercron.wire.untyped_msgpack import pack
+from peercron.formats.wire.untyped_msgpack import pack
 
 #: Maximum number of proposals that wait at the leader. Further ones are refused as busy.
 QUEUE_MAX: Final = 8_192

@@ -18,7 +18,7 @@ from peercron.core.commands import Command, Proposal
 from peercron.core.model.idempotency import Once
 from peercron.errors import Busy, NoLeader, OutcomeUnknown
 from peercron.errors import Refused as RefusedError
-from peercron.wire.codec import pack_proposal
+from peercron.formats.wire.codec import pack_proposal
 
 #: Maximum number of proposals of one node that wait for their verdict. Further ones are refused as busy.
 PENDING_MAX: Final = 4_096

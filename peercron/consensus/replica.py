@@ -37,7 +37,7 @@ from peercron.consensus.snapshot_store import SnapshotWriter
 from peercron.consensus.step_output import Outbox, Output
 from peercron.core.model.members import Configuration, Seat
 from peercron.errors import TooOld
-from peercron.wire.untyped_msgpack import unpack
+from peercron.formats.wire.untyped_msgpack import unpack
 
 #: `raft.APPLY_BYTES_MAX` limits how many bytes one step applies. For that limit, each command counts as this many bytes
 #: longer than it is, because many small commands are more work than one large command.

@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 from peercron.clock import Clock
 from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotWriter
-from peercron.telemetry.counters import Counters
+from peercron.system.telemetry.counters import Counters
 
 log = logging.getLogger(__name__)
 

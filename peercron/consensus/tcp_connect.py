@@ -8,7 +8,7 @@ import ssl
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-from peercron.net.address import is_ip_address
+from peercron.system.net.address import is_ip_address
 
 #: Time limit for the look-up of a host name. By default, Linux waits 5 s before it asks the second name server.
 LOOK_UP_TIMEOUT_S: Final = 15.0

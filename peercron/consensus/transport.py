@@ -21,12 +21,12 @@ from peercron.consensus.messages import ProtocolError
 from peercron.consensus.peer_connection import PeerConnection
 from peercron.consensus.tcp_connect import connect
 from peercron.errors import PeerRejected
-from peercron.net.acceptor import Acceptor
-from peercron.net.address import join_address, split_address
-from peercron.net.tls.certificates import NodeCertificates
-from peercron.net.tls.handshake_errors import reason_of, tls_errors
-from peercron.wire.frames import Claim, Credentials
-from peercron.wire.untyped_msgpack import pack
+from peercron.formats.wire.frames import Claim, Credentials
+from peercron.formats.wire.untyped_msgpack import pack
+from peercron.system.net.acceptor import Acceptor
+from peercron.system.net.address import join_address, split_address
+from peercron.system.net.tls.certificates import NodeCertificates
+from peercron.system.net.tls.handshake_errors import reason_of, tls_errors
 
 log = logging.getLogger(__name__)
 

@@ -14,8 +14,8 @@ from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Final
 
-from peercron.config.fields import gather
-from peercron.net.address import is_unspecified, join_address, split_address
+from peercron.system.config.fields import gather
+from peercron.system.net.address import is_unspecified, join_address, split_address
 
 TIMEOUT_S: Final = 2.0
 #: The container engine stores the output of each check, so only the start of an answer is printed.

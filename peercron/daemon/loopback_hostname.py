@@ -12,7 +12,7 @@ import socket
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Final, NamedTuple
 
-from peercron.net.address import is_loopback, source_address, split_address
+from peercron.system.net.address import is_loopback, source_address, split_address
 
 log = logging.getLogger(__name__)
 

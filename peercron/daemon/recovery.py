@@ -16,7 +16,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from peercron.config.timeouts import PROFILES
 from peercron.consensus.configurations import encode
 from peercron.consensus.file_operations import FolderDisk
 from peercron.consensus.journal import Journal, JournalDamaged
@@ -25,9 +24,10 @@ from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotDamaged, SnapshotStore
 from peercron.core.model.members import Configuration, Role
 from peercron.errors import DataDirError
-from peercron.host.file_status import exists
 from peercron.node.data_dir import RETIRED, DataDir, Identity, cluster_name
 from peercron.node.state_machine import StateMachine
+from peercron.system.config.timeouts import PROFILES
+from peercron.system.host.file_status import exists
 
 #: Number of hexadecimal digits at the end of a cluster id.
 ID_DIGITS: Final = 12

@@ -9,17 +9,17 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Final
 
-from peercron.config.settings import Settings
 from peercron.core.model.members import VOTING, Role
 from peercron.daemon.recovery import MAJORITY_LOST, RECOVERY_REQUESTED, SurvivingMember
 from peercron.errors import ConfigError, Problem
-from peercron.host.file_status import exists
-from peercron.net.tls.certificates import NodeCertificates
 from peercron.node import Node
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.discovery import find_cluster, listed_addresses, look_at
 from peercron.node.membership.join import join
 from peercron.node.membership.survivors import Step, Survivor
+from peercron.system.config.settings import Settings
+from peercron.system.host.file_status import exists
+from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.units import counted
 
 log = logging.getLogger(__name__)

@@ -11,9 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Literal, NamedTuple, TypeVar
 
-from peercron.background.tasks import BackgroundTasks
 from peercron.clock import SystemClock
-from peercron.config.settings import OPEN_HTTP, Settings
 from peercron.consensus.journal import JournalDamaged
 from peercron.consensus.raft import KernelMismatch
 from peercron.consensus.snapshot_store import SnapshotDamaged
@@ -21,7 +19,10 @@ from peercron.core.command_result import Refusal
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.feature_level import SINCE
 from peercron.core.model.idempotency import Once
+from peercron.daemon.background.tasks import BackgroundTasks
 from peercron.daemon.disconnect_when_killed import free_memory_last
+from peercron.daemon.http.app import Server, serve
+from peercron.daemon.http.route_table import route_names
 from peercron.daemon.long_turns import LongTurnLog
 from peercron.daemon.loopback_hostname import listen_for_members
 from peercron.daemon.python_gc import GcTuning, gc_paused
@@ -44,21 +45,20 @@ from peercron.errors import (
 )
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
-from peercron.execution.guardian_restart import GuardianNotStarted
-from peercron.host.full_disk_errors import disk_full
-from peercron.host.open_files_limit import raise_soft_limit
-from peercron.http.app import Server, serve
-from peercron.http.route_table import route_names
-from peercron.jobspec.commands import seed_command
-from peercron.net.tls.certificates import NodeCertificates
+from peercron.execution.guardian_client.restart import GuardianNotStarted
+from peercron.formats.jobspec.commands import seed_command
+from peercron.formats.wire.snapshot import SnapshotUnreadable
 from peercron.node import Node, NodeApi
 from peercron.node.data_dir import REJOIN_ADVICE
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.own_membership import FINAL
 from peercron.node.membership.rejoin import prepare_rejoin
 from peercron.node.node import log_failure
-from peercron.telemetry.logging_setup import rename_node
-from peercron.wire.snapshot import SnapshotUnreadable
+from peercron.system.config.settings import OPEN_HTTP, Settings
+from peercron.system.host.full_disk_errors import disk_full
+from peercron.system.host.open_files_limit import raise_soft_limit
+from peercron.system.net.tls.certificates import NodeCertificates
+from peercron.system.telemetry.logging_setup import rename_node
 
 log = logging.getLogger(__name__)
 

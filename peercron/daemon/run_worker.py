@@ -10,13 +10,13 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any
 
-from peercron.config.worker_settings import TOKEN_VARIABLE, WorkerSettings
 from peercron.daemon.signals import Signals
 from peercron.daemon.systemd import SystemdReporter
 from peercron.errors import ConfigError, DataDirError, PeercronError, Refused
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
-from peercron.host.open_files_limit import raise_soft_limit
-from peercron.text.control_characters import printable
+from peercron.system.config.worker_settings import TOKEN_VARIABLE, WorkerSettings
+from peercron.system.host.open_files_limit import raise_soft_limit
+from peercron.system.text.control_characters import printable
 from peercron.worker.injected_dependencies import WorkerDependencies
 from peercron.worker.worker import Worker
 

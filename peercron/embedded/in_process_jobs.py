@@ -21,12 +21,12 @@ from peercron.embedded.job_runs import Ending, JobRun, JobRunner, log_failure
 from peercron.execution import reasons
 from peercron.execution.attached.declarations import Declaration
 from peercron.execution.attached.records import lock_record
-from peercron.execution.class_work import result_of
 from peercron.execution.constants import REASON_CHARS_MAX
-from peercron.execution.output import Output
+from peercron.execution.job_classes.work import result_of
+from peercron.execution.outputs.output import Output
 from peercron.jobs.cluster_client import ClusterClient, context_from
-from peercron.text.exception_json import exception_json
-from peercron.text.masking import NO_MASK
+from peercron.system.text.exception_json import exception_json
+from peercron.system.text.masking import NO_MASK
 
 Message = dict[str, Any]
 

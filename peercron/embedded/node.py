@@ -22,9 +22,9 @@ from peercron.embedded.node_process import NodeStarter
 from peercron.embedded.node_spec import NodeSpec, node_spec
 from peercron.embedded.peers import HTTP_OFFSET, PEERS, is_worker, read_peers, worker_urls
 from peercron.errors import ConfigError, PeercronError, Problem
-from peercron.host.systems import is_linux, require_linux
 from peercron.jobs import AnyJob, Job
-from peercron.net.address import beside
+from peercron.system.host.systems import is_linux, require_linux
+from peercron.system.net.address import beside
 
 if TYPE_CHECKING:
     from peercron.client import Client

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec
 from peercron.embedded import server_processes
 from peercron.embedded.node import STOP_S, Node
 from peercron.errors import ConfigError, Problem
-from peercron.host.systems import is_linux
+from peercron.system.host.systems import is_linux
 
 if TYPE_CHECKING:
     from peercron.client import SyncClient

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final, TypedDict
 
 from peercron.clock import SystemClock
-from peercron.config.fields import CONFIG_VARIABLE, FIELDS
 from peercron.embedded.peers import Peers
+from peercron.system.config.fields import CONFIG_VARIABLE, FIELDS
 from peercron.version import __version__
 
 #: Variables that a node does not inherit, because its command line has these settings.

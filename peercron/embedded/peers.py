@@ -8,7 +8,7 @@ from typing import Final
 
 from peercron.core.limits import MEMBERS_MAX
 from peercron.errors import ConfigError, Problem
-from peercron.net.address import is_loopback, join_address, split_address
+from peercron.system.net.address import is_loopback, join_address, split_address
 
 #: The addresses of release 0.3.0 on one host. A new node starts its search for free ports at the first.
 DEFAULT: Final = ("127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402")

@@ -16,7 +16,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from peercron.execution.constants import LINE_BYTES_MAX
-from peercron.execution.guardian_protocol import encode
+from peercron.execution.guardian.protocol import encode
 from peercron.execution.reasons import NOT_AN_APPLICATION
 
 #: How long this worker waits for TERM if the application has ended without an answer. The node stops when its

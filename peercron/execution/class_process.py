@@ -25,14 +25,14 @@ import zoneinfo
 from typing import Any, NoReturn
 
 from peercron.execution import linux
-from peercron.execution.class_work import result_of
 from peercron.execution.constants import IMPORT_BYTES_MAX
-from peercron.execution.guardian_protocol import encode
+from peercron.execution.guardian.protocol import encode
+from peercron.execution.job_classes.work import result_of
 from peercron.jobs import class_loader
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.jobs.job_class import Job, describe_error, perform
 from peercron.jobs.tracebacks import format_traceback
-from peercron.text.exception_json import class_path
+from peercron.system.text.exception_json import class_path
 
 #: Exit codes of a worker.
 CANCELLED = 128 + signal.SIGTERM

@@ -17,7 +17,7 @@ from hashlib import blake2b
 from typing import Any, Final
 
 from peercron.core.limits import RESULT_BYTES_MAX
-from peercron.execution.guardian_protocol import Launch
+from peercron.execution.guardian.protocol import Launch
 
 #: Maximum number of nested levels of lists and objects in a result.
 NESTING_MAX: Final = 100

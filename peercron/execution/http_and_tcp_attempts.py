@@ -27,14 +27,14 @@ from peercron.execution import lease, reasons
 from peercron.execution.constants import CONNECT_S_MAX, REASON_CHARS_MAX, SAVE_OUTPUT_S_MAX, WAIT_S_MAX
 from peercron.execution.http_request import NOT_READ, open_session, send_request
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
-from peercron.execution.output import Output, text_tail
+from peercron.execution.outputs.output import Output, text_tail
 from peercron.execution.process_attempts import file_stem
 from peercron.execution.secrets.http_references import has_secrets, with_secrets
 from peercron.execution.tcp_exchange import exchange
-from peercron.host.references import Unresolved
-from peercron.net.forward_proxy import ForwardProxy
-from peercron.text.credentials import without_passwords
-from peercron.text.masking import NO_MASK, Mask
+from peercron.system.host.references import Unresolved
+from peercron.system.net.forward_proxy import ForwardProxy
+from peercron.system.text.credentials import without_passwords
+from peercron.system.text.masking import NO_MASK, Mask
 
 log = logging.getLogger(__name__)
 

@@ -7,13 +7,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
 
-from peercron.config.settings import OUTPUT_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.core.reconciler.attempt_specs import AttemptSpec as AttemptSpec
 from peercron.core.reconciler.attempt_specs import Until as Until
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.constants import RUNNING_MAX
-from peercron.net.forward_proxy import ForwardProxy
+from peercron.system.config.settings import OUTPUT_BYTES_MAX
+from peercron.system.net.forward_proxy import ForwardProxy
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ import selectors
 import socket
 from collections.abc import Callable
 
-from peercron.execution.guardian_protocol import LineBuffer, LineTooLong, encode
+from peercron.execution.guardian.protocol import LineBuffer, LineTooLong, encode
 
 
 class LineSocket:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from peercron.clock import LeaseClock, SystemClock
 from peercron.execution.constants import CONTAINER_KILL_LEAD_S
-from peercron.execution.guardian_protocol import Launch
+from peercron.execution.guardian.protocol import Launch
 
 _PAIR = struct.Struct("dd")
 

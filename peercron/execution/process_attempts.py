@@ -19,11 +19,11 @@ from peercron.core.limits import PROCESSES_MAX_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import Background, ClassTask, CommandTask
 from peercron.execution import reasons
-from peercron.execution.class_process_pool import ClassProcessPool
 from peercron.execution.constants import CONTAINER_PROCESSES_MAX, LINE_BYTES_MAX, PROCESSES_MAX
-from peercron.execution.guardian_protocol import Launch, encode
-from peercron.execution.guardian_restart import GuardianRestarter
+from peercron.execution.guardian.protocol import Launch, encode
+from peercron.execution.guardian_client.restart import GuardianRestarter
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig
+from peercron.execution.job_classes.process_pool import ClassProcessPool
 from peercron.execution.secrets.launch_references import add_references
 
 log = logging.getLogger(__name__)

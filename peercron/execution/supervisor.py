@@ -21,10 +21,10 @@ from peercron.execution.constants import (
 )
 from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, Executor, ImportedModule
-from peercron.execution.output_retention import prune
+from peercron.execution.outputs.retention import prune
 from peercron.execution.process_attempts import CommandAttempts, file_stem
-from peercron.host.file_status import is_file
-from peercron.text.decoding import without_surrogates
+from peercron.system.host.file_status import is_file
+from peercron.system.text.decoding import without_surrogates
 
 log = logging.getLogger(__name__)
 

@@ -12,7 +12,7 @@ from peercron.jobs.interfaces import PENDING, Queues
 from peercron.units import Duration
 
 if TYPE_CHECKING:
-    from peercron.api.queues import CallView
+    from peercron.formats.api.queues import CallView
 
 R = TypeVar("R", covariant=True)
 Status = Literal["queued", "running", "succeeded", "failed", "expired"]

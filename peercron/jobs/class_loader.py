@@ -21,7 +21,7 @@ from peercron.errors import ConfigError, Problem
 from peercron.jobs.django_setup import set_up_django
 from peercron.jobs.job_class import Job, describe_error, name_of
 from peercron.jobs.tracebacks import format_traceback
-from peercron.text.json_conversion import definition_json
+from peercron.system.text.json_conversion import definition_json
 
 #: Keys of jobs.toml that are not copied from the attributes of a class. This module sets some of them itself.
 NOT_ATTRIBUTES = frozenset(
@@ -182,7 +182,7 @@ def job_keys(kind: type[Job], keys: Iterable[str] = ()) -> dict[str, Any]:
     An application gets the `keys` from its node, which saves it the memory of their declarations.
     """
     if not keys:  # imported here, because attempts do not need it, and start faster without it
-        from peercron.jobspec.schema import JOB_KEYS
+        from peercron.formats.jobspec.schema import JOB_KEYS
 
         keys = JOB_KEYS
     known = [key for key in keys if key not in NOT_ATTRIBUTES]
@@ -218,7 +218,7 @@ def _misspelt_keys(kind: type[Job], known: list[str]) -> list[tuple[str, str]]:
     The check ignores LATER_KEYS, so that classes written before those keys existed still load. For example, an
     attribute `slow` or `pages` would otherwise count as a typo of `flow` or `tags`.
     """
-    from peercron.config.fields import nearest
+    from peercron.system.config.fields import nearest
 
     early = [key for key in known if key not in LATER_KEYS]
     own = [name for each in kind.__mro__ if each not in (Job, object) for name in vars(each)]

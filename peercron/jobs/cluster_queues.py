@@ -19,7 +19,7 @@ from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Unrea
 from peercron.jobs.interfaces import PENDING, Options
 
 if TYPE_CHECKING:
-    from peercron.api.queues import CallView
+    from peercron.formats.api.queues import CallView
 
 T = TypeVar("T")
 

@@ -15,8 +15,8 @@ from peercron.jobs.context import PlainRunContext, RunContext
 from peercron.jobs.interfaces import Options
 from peercron.jobs.job_class import Job, name_of
 from peercron.jobs.keys import JobKeys, OnceKeys
-from peercron.text.json_conversion import from_json
-from peercron.text.type_hints import evaluated, signature_of
+from peercron.system.text.json_conversion import from_json
+from peercron.system.text.type_hints import evaluated, signature_of
 from peercron.units import Duration
 
 P = ParamSpec("P")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from peercron.units import Duration
 
 if TYPE_CHECKING:
-    from peercron.api.queues import CallView
+    from peercron.formats.api.queues import CallView
 
 #: The statuses of a call that has no outcome yet.
 PENDING: Final = frozenset({"queued", "running"})

@@ -7,9 +7,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from peercron.api.cluster import Status
-from peercron.api.slice_mode import Slices
-from peercron.config.settings import Settings
 from peercron.core.apply.idempotency import LEVEL as ONCE_LEVEL
 from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done, Refusal
@@ -21,16 +18,19 @@ from peercron.core.reasons import words
 from peercron.errors import NoLeader
 from peercron.errors import Refused as RefusedError
 from peercron.execution.supervisor import application_of
-from peercron.net.address import is_loopback, split_address
+from peercron.formats.api.cluster import Status
+from peercron.formats.api.slice_mode import Slices
+from peercron.formats.wire.worker_messages import OutputPiece
 from peercron.node.application_jobs import define_declared_jobs, prepare_for_slots
 from peercron.node.history_writer import History
 from peercron.node.jobs_from_modules import JobImports, ModuleResult
 from peercron.node.node import Node
 from peercron.node.workers.connections import Origin, WorkerConnection
 from peercron.node.workers.output_uploads import OutputKeeper
-from peercron.telemetry.counters import Counters, Gauges
+from peercron.system.config.settings import Settings
+from peercron.system.net.address import is_loopback, split_address
+from peercron.system.telemetry.counters import Counters, Gauges
 from peercron.units import counted
-from peercron.wire.worker_messages import OutputPiece
 
 #: The lowest feature level in which a proposal contains the name of its caller.
 AUDIT_LEVEL: Final = level_of_named_field(Proposal, "by")

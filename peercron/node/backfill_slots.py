@@ -14,12 +14,12 @@ from peercron.core.queries.slot_outcomes import (
     ledger_lacks_through_ms,
     live_slots,
 )
-from peercron.core.views.json_rows import instant
 from peercron.errors import Refused
-from peercron.history.slot_outcomes import Lack, Recorded, recorded_slots
 from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.node.history.slot_outcomes import Lack, Recorded, recorded_slots
 from peercron.node.port import NodePort
 from peercron.units import counted
+from peercron.views.json_rows import instant
 
 
 async def unsuccessful_slots(node: NodePort, job: Job, slots: Sequence[int]) -> tuple[int, ...]:

@@ -11,8 +11,6 @@ import os
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple, overload
 
-from peercron.api.cluster import Status
-from peercron.api.members import MemberState, MemberView
 from peercron.consensus.clock_offsets import MovedClock
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
@@ -22,12 +20,14 @@ from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.queries.pauses import shown_end_ms
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import TZDATA_VERSION
-from peercron.core.views.disconnected_attempts import member_notes
-from peercron.core.views.json_rows import instant
-from peercron.host.systems import is_linux
+from peercron.formats.api.cluster import Status
+from peercron.formats.api.members import MemberState, MemberView
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.membership.last_seen import LastSeen
+from peercron.system.host.systems import is_linux
 from peercron.units import counted, format_duration
+from peercron.views.disconnected_attempts import member_notes
+from peercron.views.json_rows import instant
 
 #: How often the leader sends the status of all members.
 SEND_EVERY_S: Final = 2.0

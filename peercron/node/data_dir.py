@@ -10,8 +10,8 @@ from dataclasses import asdict, dataclass, replace
 from typing import Final
 
 from peercron.errors import ConfigError, DataDirError, Problem, TooOld
-from peercron.host.file_status import exists
-from peercron.host.locked_directory import SESSION_STEP, LockedDirectory
+from peercron.system.host.file_status import exists
+from peercron.system.host.locked_directory import SESSION_STEP, LockedDirectory
 
 FORMAT: Final = 2
 #: The file with this node's own secret. If the cluster has no shared secret, this secret signs the HTTP credentials of

@@ -19,13 +19,13 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from peercron.api.credentials import digest_of, founding_token
 from peercron.consensus.log_entry import BATCH, Entry
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import KnownTokens, Scope, Token
 from peercron.errors import ConfigError, Problem
+from peercron.formats.api.credentials import digest_of, founding_token
+from peercron.formats.wire.untyped_msgpack import unpack
 from peercron.node.data_dir import DataDir, Identity, cluster_name
-from peercron.wire.untyped_msgpack import unpack
 
 NAME: Final = "first"
 #: Name of the marker file in the data directory. The file contains the time of the node's first start (UTC, in ms).

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from peercron.core.model.task_kinds import Task
 from peercron.core.reconciler.health_checks import assigned_checks
-from peercron.net.address import split_address
+from peercron.execution.probes.schedule import ProberProtocol, target
+from peercron.execution.reconciler.health_reports import Duty, HealthReports
 from peercron.node.proposals import Submit
 from peercron.node.state_machine import StateMachine
-from peercron.probes.schedule import ProberProtocol, target
-from peercron.reconciler.health_reports import Duty, HealthReports
+from peercron.system.net.address import split_address
 
 
 class HealthReporter:

@@ -5,14 +5,14 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Sequence
 
-from peercron.api.history import MissingTime
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.views.activity_report import ReportLine
-from peercron.core.views.json_rows import instant
 from peercron.errors import Refused
-from peercron.history.history_file import Gap
-from peercron.history.queries import Window, dropped_ms, find_run, gaps, too_old_ms
+from peercron.formats.api.history import MissingTime
+from peercron.node.history.history_file import Gap
+from peercron.node.history.queries import Window, dropped_ms, find_run, gaps, too_old_ms
 from peercron.node.port import HistoryPort, NodePort
+from peercron.views.activity_report import ReportLine
+from peercron.views.json_rows import instant
 
 
 async def find_old_run(node: NodePort, run_id: str) -> HistoryRow | None:

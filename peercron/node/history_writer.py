@@ -31,9 +31,9 @@ from peercron.core.limits import DELETED_JOBS_KEPT
 from peercron.core.model.history_rows import HistoryRow, Incident, Unwritten
 from peercron.core.queries.history_rows import known_moves, known_rows
 from peercron.errors import Refused
-from peercron.history.damage import Loss, aside_path, damage_of, delete
-from peercron.history.history_file import Answer, Gap, HistoryFile, Question
-from peercron.history.limits import (
+from peercron.node.history.damage import Loss, aside_path, damage_of, delete
+from peercron.node.history.history_file import Answer, Gap, HistoryFile, Question
+from peercron.node.history.limits import (
     CHECK_EVERY_S,
     FREE_BYTES_MIN,
     FREE_SHARE_MIN,
@@ -42,9 +42,9 @@ from peercron.history.limits import (
     ROWS_PER_WRITE_MAX,
     WAITING_MAX,
 )
-from peercron.history.queries import gaps
-from peercron.host.file_status import exists
-from peercron.host.full_disk_errors import free_space
+from peercron.node.history.queries import gaps
+from peercron.system.host.file_status import exists
+from peercron.system.host.full_disk_errors import free_space
 
 log = logging.getLogger(__name__)
 

@@ -8,24 +8,24 @@ from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
 from peercron.clock import Clock, SystemClock
-from peercron.config.settings import Settings
 from peercron.consensus.driver import PeerTransport
 from peercron.consensus.file_operations import Disk, FolderDisk
 from peercron.consensus.journal import TAIL_ENTRIES_MAX
 from peercron.consensus.snapshotter import SNAPSHOT_JOURNAL_BYTES
 from peercron.consensus.transport import Listener, PeerAdmission, Transport
-from peercron.execution import guardian_unit
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
+from peercron.execution.guardian_client import unit as guardian_unit
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, Executor
+from peercron.execution.probes.schedule import ProberProtocol
+from peercron.execution.probes.single_probe import Prober
 from peercron.execution.supervisor import Supervisor
-from peercron.history.history_file import HistoryFile, Retention
-from peercron.net.tls.certificates import NodeCertificates
+from peercron.formats.wire.frames import Credentials, secret_key
 from peercron.node.data_dir import DataDir, Identity
+from peercron.node.history.history_file import HistoryFile, Retention
 from peercron.node.membership.disk_use import DiskUse, measure
-from peercron.probes.schedule import ProberProtocol
-from peercron.probes.single_probe import Prober
-from peercron.wire.frames import Credentials, secret_key
+from peercron.system.config.settings import Settings
+from peercron.system.net.tls.certificates import NodeCertificates
 
 #: Path of the history file in the data directory.
 HISTORY: Final = "history/runs.db"

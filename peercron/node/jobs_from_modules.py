@@ -21,9 +21,9 @@ from peercron.core.commands import Command
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.errors import ConfigError, Problem, ProposalError
 from peercron.execution.interfaces import Executor, ImportedModule
-from peercron.jobspec.parse import JobsDocument, read_document
+from peercron.formats.jobspec.parse import JobsDocument, read_document
 from peercron.node.module_import_problems import ImportProblems
-from peercron.telemetry.recent_warnings import PROBLEMS
+from peercron.system.telemetry.recent_warnings import PROBLEMS
 
 log = logging.getLogger(__name__)
 

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from typing import Final
 
 from peercron.clock import Clock
-from peercron.config.timeouts import Timers
 from peercron.consensus.driver import Driver
 from peercron.consensus.proposer import Proposer
 from peercron.core.model.members import Role
@@ -17,6 +16,7 @@ from peercron.node.client_leases import Leases
 from peercron.node.cluster_status import ClusterStatus
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.planner_loop import PlannerLoop
+from peercron.system.config.timeouts import Timers
 
 log = logging.getLogger(__name__)
 

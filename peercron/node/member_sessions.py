@@ -9,7 +9,6 @@ from collections.abc import Coroutine
 from typing import Any, Final, Protocol
 
 from peercron.clock import Clock
-from peercron.config.timeouts import Timers
 from peercron.consensus.driver import Driver
 from peercron.consensus.member_leases import Session, SessionLease, SessionLeases
 from peercron.core.command_result import Done
@@ -24,6 +23,7 @@ from peercron.node.attempt_expiry import AttemptExpiry
 from peercron.node.data_dir import DataDir, Identity, is_of_copy
 from peercron.node.proposals import Proposals
 from peercron.node.state_machine import StateMachine
+from peercron.system.config.timeouts import Timers
 
 log = logging.getLogger(__name__)
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
 from peercron.consensus.driver import Driver
-from peercron.text.decoding import without_surrogates
+from peercron.system.text.decoding import without_surrogates
 
 #: The type of the messages in which nodes send their problems.
 MAIL: Final = "imports"

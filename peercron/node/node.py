@@ -10,8 +10,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from peercron.api.credentials import run_credential
-from peercron.config.settings import Settings
 from peercron.consensus.driver import Driver
 from peercron.consensus.proposer import Proposer
 from peercron.consensus.raft import verify_kernel
@@ -24,8 +22,10 @@ from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.tokens import KnownTokens
 from peercron.errors import DataDirError, ProposalError, TooOld
 from peercron.execution.interfaces import AttemptResult
+from peercron.execution.reconciler.process_count import keep_count_reported
+from peercron.execution.reconciler.reconciler import Reconciler
 from peercron.execution.supervisor import application_of
-from peercron.net.address import split_address
+from peercron.formats.api.credentials import run_credential
 from peercron.node import leader_requests, module_import_problems
 from peercron.node.change_waiters import StateWaiters
 from peercron.node.client_leases import Leases
@@ -57,8 +57,8 @@ from peercron.node.suspect_members import SuspectMembers
 from peercron.node.unapplied_tokens import AccessTokens
 from peercron.node.workers import heartbeats
 from peercron.node.workers.server import WorkerServer
-from peercron.reconciler.process_count import keep_count_reported
-from peercron.reconciler.reconciler import Reconciler
+from peercron.system.config.settings import Settings
+from peercron.system.net.address import split_address
 
 log = logging.getLogger(__name__)
 

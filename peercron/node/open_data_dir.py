@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 
-from peercron.config.settings import Settings
 from peercron.consensus.configurations import founding
 from peercron.consensus.journal import Journal
 from peercron.consensus.log_entry import BLANK
@@ -14,10 +13,11 @@ from peercron.consensus.snapshot_store import SnapshotStore
 from peercron.core import feature_level
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.errors import DataDirError
-from peercron.net.address import peer_names
 from peercron.node.data_dir import DataDir, Identity, cluster_id
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.state_machine import StateMachine
+from peercron.system.config.settings import Settings
+from peercron.system.net.address import peer_names
 from peercron.version import __version__
 
 log = logging.getLogger(__name__)

@@ -6,26 +6,26 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Protocol
 
-from peercron.api.cluster import Status
-from peercron.api.slice_mode import Slices
-from peercron.config.settings import Settings
 from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
-from peercron.history.damage import Loss
-from peercron.history.history_file import Answer, Gap, Question
+from peercron.formats.api.cluster import Status
+from peercron.formats.api.slice_mode import Slices
+from peercron.formats.wire.worker_messages import OutputPiece
+from peercron.node.history.damage import Loss
+from peercron.node.history.history_file import Answer, Gap, Question
 from peercron.node.jobs_from_modules import ModuleResult
 from peercron.node.workers.connections import Origin, WorkerConnection
 from peercron.node.workers.output_uploads import OutputKeeper
-from peercron.telemetry.counters import Counters, Gauges
-from peercron.wire.worker_messages import OutputPiece
+from peercron.system.config.settings import Settings
+from peercron.system.telemetry.counters import Counters, Gauges
 
 
 class HistoryPort(Protocol):
-    """The history of the node; see `peercron.history`."""
+    """The history of the node; see `peercron.node.history`."""
 
     #: Why the history cannot be written at the moment. Empty: there is no problem.
     problem: str

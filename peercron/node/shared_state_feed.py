@@ -9,12 +9,12 @@ from typing import cast
 
 import msgspec
 
-from peercron.api.streams import KeyChange, KeyValue
 from peercron.core.apply.shared_state_history import LEVEL
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import RELEASES
 from peercron.core.model.shared_state import Change
 from peercron.errors import Compacted, Refused
+from peercron.formats.api.streams import KeyChange, KeyValue
 
 #: Limits of one batch. Without them, a client that is far behind could block the event loop and fill the memory.
 BATCH_LINES_MAX = 1_000

@@ -18,13 +18,13 @@ from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
 from peercron.core.feature_level import level_of_named_field
-from peercron.core.views.disconnected_attempts import member_notes
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused, SnapshotDamaged
+from peercron.formats.wire.snapshot_file import DIGEST_BYTES, Header, SnapshotFileReader
+from peercron.formats.wire.snapshot_parts_reader import snapshot_check
 from peercron.node.commit import TIMEOUT_S, log_change
 from peercron.node.port import NodePort
 from peercron.units import counted
-from peercron.wire.snapshot_file import DIGEST_BYTES, Header, SnapshotFileReader
-from peercron.wire.snapshot_parts_reader import snapshot_check
+from peercron.views.disconnected_attempts import member_notes
 
 log = logging.getLogger(__name__)
 

@@ -19,8 +19,8 @@ from peercron.core.reconciler.assignments import (
 from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.core.reconciler.attempts import can_give_back, has_ended
 from peercron.core.reconciler.spec_builder import build_spec
+from peercron.execution.reconciler.interfaces import Key
 from peercron.node.state_machine import StateMachine
-from peercron.reconciler.interfaces import Key
 
 
 class StateAssignments:

@@ -18,10 +18,10 @@ from peercron.core.model.event_statistics import Statistics
 from peercron.core.model.members import Configuration
 from peercron.core.reasons import words
 from peercron.errors import SnapshotTooNew, TooOld
+from peercron.formats.wire import snapshot
+from peercron.formats.wire.codec import UnknownRow, unpack_proposal
+from peercron.formats.wire.snapshot_parts_reader import Staging
 from peercron.node.gradual_release import replaceable_tables
-from peercron.wire import snapshot
-from peercron.wire.codec import UnknownRow, unpack_proposal
-from peercron.wire.snapshot_parts_reader import Staging
 
 log = logging.getLogger(__name__)
 

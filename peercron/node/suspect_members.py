@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from peercron.config.timeouts import Timers
 from peercron.consensus.driver import Driver
 from peercron.consensus.raft import ACKNOWLEDGE_EVERY
 from peercron.core.cluster_state import ClusterState
@@ -23,6 +22,7 @@ from peercron.core.feature_level import SINCE
 from peercron.core.model.members import Member, Role
 from peercron.errors import ProposalError
 from peercron.node.proposals import Submit
+from peercron.system.config.timeouts import Timers
 
 log = logging.getLogger(__name__)
 

@@ -18,8 +18,8 @@ from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.model.tokens import KnownTokens
 from peercron.core.stored_format import TAGS
 from peercron.errors import TooOld
-from peercron.wire.codec import UnknownRow, unpack_proposal
-from peercron.wire.untyped_msgpack import unpack
+from peercron.formats.wire.codec import UnknownRow, unpack_proposal
+from peercron.formats.wire.untyped_msgpack import unpack
 
 #: A log entry that can change the tokens contains one of these names, so other entries need not be decoded. A snapshot
 #: that is restored (AdoptSnapshot) can bring tokens into a cluster that has none.

@@ -23,15 +23,15 @@ from peercron.core.queries.local_slots import local_slot
 from peercron.core.queries.queue_item_runs import item_facts
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.errors import LeaseLost, Refused
-from peercron.execution.class_work import value_json
 from peercron.execution.flow_result_files import encode_result
+from peercron.execution.job_classes.work import value_json
 from peercron.execution.reasons import timed_out
 from peercron.jobs import Facts, Job, RunContext, perform
 from peercron.jobs.context import payload_value
 from peercron.jobs.job_class import describe_error
 from peercron.jobs.tracebacks import format_traceback
+from peercron.system.text.exception_json import class_path, exception_json
 from peercron.testing.client import BlockingProxy, ClusterAccess, LocalClient
-from peercron.text.exception_json import class_path, exception_json
 
 
 def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) -> Facts:

@@ -46,15 +46,15 @@ from peercron.core.reconciler.attempts import (
 )
 from peercron.errors import JobNotFound
 from peercron.errors import Refused as RefusedError
+from peercron.formats.jobspec.parse import read_job
 from peercron.jobs import AnyJob, Job, class_loader
 from peercron.jobs.calls import LOCAL_QUEUES
-from peercron.jobspec.parse import read_job
+from peercron.system.text.json_conversion import StoredValue, to_json, to_param
 from peercron.testing.attempt import AttemptEnd, LocalAttempt, facts_of
 from peercron.testing.client import decoded
 from peercron.testing.outcome import FlowOutcome, Outcome, flow_outcome, outcome_of
 from peercron.testing.queues import LocalQueues
 from peercron.testing.virtual_time_loop import VirtualLoop
-from peercron.text.json_conversion import StoredValue, to_json, to_param
 from peercron.units import Duration
 
 START = datetime(2026, 1, 1, tzinfo=UTC)

@@ -10,9 +10,9 @@ from peercron.core.names import short_name
 from peercron.core.queries import runs as run_queries
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.reasons import words
-from peercron.core.views.flows import flow_view
 from peercron.errors import RunNotFound
-from peercron.text.json_conversion import JsonValue
+from peercron.system.text.json_conversion import JsonValue
+from peercron.views.flows import flow_view
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,14 +9,14 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from peercron.clock import Clock
-from peercron.core.views.calls import call_view, is_pending
 from peercron.errors import Refused
 from peercron.jobs.interfaces import Options
 from peercron.testing.client import ClusterAccess, LocalQueue
 from peercron.testing.virtual_time_loop import VirtualLoop
+from peercron.views.calls import call_view, is_pending
 
 if TYPE_CHECKING:
-    from peercron.api.queues import CallView
+    from peercron.formats.api.queues import CallView
 
 T = TypeVar("T")
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from peercron.core.model.task_kinds import Task
-from peercron.probes.schedule import ProberProtocol, target
-from peercron.reconciler.health_reports import Duty, HealthReports
-from peercron.wire.worker_messages import Checks
+from peercron.execution.probes.schedule import ProberProtocol, target
+from peercron.execution.reconciler.health_reports import Duty, HealthReports
+from peercron.formats.wire.worker_messages import Checks
 from peercron.worker.reports import Reports
 
 

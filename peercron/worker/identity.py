@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from peercron.errors import DataDirError, TooOld
-from peercron.host.locked_directory import LockedDirectory
+from peercron.system.host.locked_directory import LockedDirectory
 
 FILE: Final = "worker.json"
 FORMAT: Final = 1

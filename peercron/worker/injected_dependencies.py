@@ -9,15 +9,15 @@ from pathlib import Path
 from typing import Final
 
 from peercron.clock import Clock, SystemClock
-from peercron.config.worker_settings import WorkerSettings
-from peercron.execution import guardian_unit
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
+from peercron.execution.guardian_client import unit as guardian_unit
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, Executor
+from peercron.execution.probes.schedule import ProberProtocol
+from peercron.execution.probes.single_probe import Prober
 from peercron.execution.supervisor import Supervisor
-from peercron.host.locked_directory import LockedDirectory
-from peercron.probes.schedule import ProberProtocol
-from peercron.probes.single_probe import Prober
+from peercron.system.config.worker_settings import WorkerSettings
+from peercron.system.host.locked_directory import LockedDirectory
 from peercron.worker.connections import Connector
 from peercron.worker.temporary_directory import TemporaryDirectory
 from peercron.worker.websockets import WebSocketConnector

@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import Final
 
 from peercron.alerts.cron_subject import cron_subject
-from peercron.config.worker_settings import WorkerSettings
 from peercron.core.command_result import Refused
 from peercron.core.model.runs import AttemptState
 from peercron.errors import ProposalError
 from peercron.execution.interfaces import AttemptResult, Executor
-from peercron.reconciler.interfaces import Key
-from peercron.wire.worker_messages import Spec, UploadOutput
+from peercron.execution.reconciler.interfaces import Key
+from peercron.formats.wire.worker_messages import Spec, UploadOutput
+from peercron.system.config.worker_settings import WorkerSettings
 from peercron.worker.session import WorkerSession
 from peercron.worker.unsent_outputs import Unsent, UnsentOutputs
 

@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import Final
 
 from peercron.clock import Clock
-from peercron.config.worker_settings import WorkerSettings
 from peercron.core.model.policies import KEEP_AS_NODE
 from peercron.execution.constants import OUTPUT_FILES_MAX
 from peercron.execution.interfaces import Executor
-from peercron.execution.output_retention import prune, remove_expired
+from peercron.execution.outputs.retention import prune, remove_expired
 from peercron.execution.process_attempts import file_stem
-from peercron.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, OutputPiece, ReadOutput
+from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, OutputPiece, ReadOutput
+from peercron.system.config.worker_settings import WorkerSettings
 
 log = logging.getLogger(__name__)
 

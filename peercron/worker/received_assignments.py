@@ -10,8 +10,8 @@ from peercron.core.feature_level import LEVEL
 from peercron.core.model.runs import AttemptState
 from peercron.core.reconciler.assignments import Assignment, Assignments, AttemptTerms
 from peercron.core.reconciler.attempt_specs import AttemptSpec
-from peercron.reconciler.interfaces import Key
-from peercron.wire.worker_messages import Assigned, Spec
+from peercron.execution.reconciler.interfaces import Key
+from peercron.formats.wire.worker_messages import Assigned, Spec
 
 
 class ReceivedAssignments:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from peercron.core.command_result import Verdict
 from peercron.core.commands import Command
 from peercron.errors import NoLeader, OutcomeUnknown
-from peercron.wire.worker_messages import REPORTS_IN_FLIGHT_MAX, Answer, Report, Reported, UploadOutput
+from peercron.formats.wire.worker_messages import REPORTS_IN_FLIGHT_MAX, Answer, Report, Reported, UploadOutput
 
 
 class _Pending(NamedTuple):

@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 from peercron.clock import Clock
 from peercron.errors import DataDirError
-from peercron.wire import worker_messages as wire
+from peercron.formats.wire import worker_messages as wire
 from peercron.worker.connections import Connection, Connector
 from peercron.worker.identity import IdentityFile
 from peercron.worker.lease import (

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from peercron.errors import DataDirError
-from peercron.host.file_status import exists
-from peercron.host.locked_directory import LockedDirectory
+from peercron.system.host.file_status import exists
+from peercron.system.host.locked_directory import LockedDirectory
 from peercron.worker import identity
 
 PREFIX: Final = "peercron-ephemeral-"

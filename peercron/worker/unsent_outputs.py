@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from peercron.execution.constants import OUTPUT_FILES_MAX
-from peercron.execution.output_copies import write_whole
+from peercron.execution.outputs.copies import write_whole
 from peercron.execution.process_attempts import file_stem
-from peercron.reconciler.interfaces import Key
+from peercron.execution.reconciler.interfaces import Key
 
 log = logging.getLogger(__name__)
 

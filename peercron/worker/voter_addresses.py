@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 
-from peercron.config.worker_settings import is_on_loopback, url_problem
 from peercron.core.limits import MEMBERS_MAX
+from peercron.system.config.worker_settings import is_on_loopback, url_problem
 
 
 class VoterAddresses:

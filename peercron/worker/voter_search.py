@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from peercron.clock import Clock
 from peercron.errors import Expelled, Refused
-from peercron.wire import worker_messages as wire
+from peercron.formats.wire import worker_messages as wire
 from peercron.worker.connections import ConnectFailed, Connection, Connector
 from peercron.worker.lease import FAILOVER_SHARE
 from peercron.worker.voter_addresses import VoterAddresses

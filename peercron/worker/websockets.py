@@ -12,10 +12,10 @@ from typing import Final
 import aiohttp
 
 from peercron.client.errors import NODE_HEADER, NOT_HTTP, reason_of
-from peercron.config.worker_settings import WorkerSettings
 from peercron.errors import ConfigError
+from peercron.formats.wire.worker_messages import CONNECT_PATH, FROM_VOTER_BYTES_MAX
+from peercron.system.config.worker_settings import WorkerSettings
 from peercron.version import __version__
-from peercron.wire.worker_messages import CONNECT_PATH, FROM_VOTER_BYTES_MAX
 from peercron.worker.connections import ConnectFailed
 
 #: A connection is closed if this many messages wait to be sent. The worker then goes to the next voter.

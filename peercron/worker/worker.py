@@ -8,17 +8,17 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from peercron.config.worker_settings import WorkerSettings
 from peercron.core.commands.members import ExpireSession, StopSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
 from peercron.errors import ConfigError, PeercronError, Problem, ProposalError
 from peercron.execution.interfaces import AttemptResult
+from peercron.execution.reconciler.process_count import keep_count_reported
+from peercron.execution.reconciler.reconciler import Reconciler
 from peercron.execution.supervisor import application_of
-from peercron.reconciler.process_count import keep_count_reported
-from peercron.reconciler.reconciler import Reconciler
+from peercron.formats.wire import worker_messages as wire
+from peercron.system.config.worker_settings import WorkerSettings
 from peercron.version import __version__
-from peercron.wire import worker_messages as wire
 from peercron.worker import output_files
 from peercron.worker.health_checks import WorkerHealth
 from peercron.worker.identity import IdentityFile

@@ -17,8 +17,8 @@ from peercron.alerts.mail import MailSettings, mail_settings, send_mail
 from peercron.alerts.message import Message
 from peercron.alerts.sendmail_socket import submission_arguments
 from peercron.cli.root import cli
-from peercron.config.settings import load
 from peercron.errors import ConfigError
+from peercron.system.config.settings import load
 from tests.reserved_ports import free_port
 
 pytestmark = pytest.mark.filterwarnings("ignore:Requiring AUTH", "ignore:Session.login_data")

@@ -27,10 +27,10 @@ from peercron.apscheduler.schedulers.asyncio import AsyncIOScheduler
 from peercron.apscheduler.schedulers.background import BackgroundScheduler
 from peercron.apscheduler.schedulers.blocking import BlockingScheduler
 from peercron.core.schedule.slots import next_slot
-from peercron.crontab.host_timezone import host_timezone
 from peercron.errors import ConfigError
+from peercron.formats.jobspec.parse import read_job
 from peercron.jobs import Facts, RunContext, perform
-from peercron.jobspec.parse import read_job
+from peercron.system.host.timezone import host_timezone
 from peercron.units import format_instant, instant_ms
 from tests.polling import until
 

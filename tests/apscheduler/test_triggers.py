@@ -13,7 +13,7 @@ from peercron.apscheduler.triggers.cron import CronTrigger
 from peercron.apscheduler.triggers.interval import IntervalTrigger
 from peercron.core.model.triggers import CronTrigger as Slots
 from peercron.core.schedule.slots import next_slot, slots_between
-from peercron.jobspec.parse import read_job
+from peercron.formats.jobspec.parse import read_job
 from peercron.units import instant_ms
 
 START = datetime(2026, 12, 24, 11, 17, 42, tzinfo=UTC)

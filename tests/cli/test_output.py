@@ -9,7 +9,7 @@ import pytest
 
 from peercron.cli.options import Options
 from peercron.cli.output import Column, print_rows, short_duration, to_yaml
-from peercron.text.control_characters import printable
+from peercron.system.text.control_characters import printable
 from tests.cli.conftest import Shell
 
 

@@ -25,7 +25,17 @@ from tests.reserved_ports import free_port
 #: In a list of commands, each summary has room for this many columns if the terminal has 80.
 SUMMARY_WIDTH = 62
 #: Packages that most commands do not need. Loading them would make each command start slowly.
-HEAVY = {"aiohttp", "pysyncobj", "msgpack", "msgspec", "croniter", "asyncio", "rich", "peercron.node", "peercron.http"}
+HEAVY = {
+    "aiohttp",
+    "pysyncobj",
+    "msgpack",
+    "msgspec",
+    "croniter",
+    "asyncio",
+    "rich",
+    "peercron.node",
+    "peercron.daemon.http",
+}
 PROGRAM = """
 import sys
 from peercron.cli.root import cli
@@ -84,7 +94,7 @@ def test_help_loads_no_command() -> None:
     assert not {
         name
         for name in loaded("--help")
-        if name in ("peercron.cli.jobs.commands", "peercron.cli.run_node", "http.client")
+        if name in ("peercron.cli.jobs.commands", "peercron.cli.cluster.run_node", "http.client")
     }
 
 
@@ -180,7 +190,7 @@ def test_a_node_gets_its_settings_from_flags_and_environment(monkeypatch: pytest
         return 3
 
     monkeypatch.setattr("peercron.daemon.run.run_node", run_node)
-    monkeypatch.setattr("peercron.telemetry.logging_setup.configure", seen.append)
+    monkeypatch.setattr("peercron.system.telemetry.logging_setup.configure", seen.append)
     args = ["--peers", "127.0.0.1:1,127.0.0.1:2", "--self", "127.0.0.1:2", "--tag", "a=b", "--tag", "c=d"]
     result = CliRunner().invoke(cli, args, env={"PEERCRON_DC": "east"})
     assert result.exit_code == 3

@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from tests.http.conftest import site, start_site
+from tests.daemon.http.conftest import site, start_site
 
 __all__ = ["site", "start_site"]

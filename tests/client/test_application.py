@@ -13,12 +13,12 @@ from aiohttp.test_utils import TestServer
 
 import peercron
 from benchmarks.support.cluster import free_peers
-from peercron.api.credentials import is_root_credential
 from peercron.client import application, own_cluster
 from peercron.client.application import Application
 from peercron.client.node_directory import START_LOCK, NodeRecord, reserve_port, try_lock, write_record
 from peercron.clock import SystemClock
 from peercron.errors import Unreachable
+from peercron.formats.api.credentials import is_root_credential
 
 RECORD = NodeRecord("127.0.0.1:1", ("http://127.0.0.1:1001",), cluster="shop")
 

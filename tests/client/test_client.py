@@ -11,7 +11,6 @@ import pytest
 
 import peercron.client
 from peercron import errors
-from peercron.api.credentials import digest_of, fresh_token, run_credential
 from peercron.client import Change, Client, Entry
 from peercron.client.blocking_connection import Answer
 from peercron.client.request_encoding import Request
@@ -21,9 +20,10 @@ from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.tokens import Scope
 from peercron.errors import Compacted, ConfigError, NoLeader, OutcomeUnknown, Refused, Unreachable
+from peercron.formats.api.credentials import digest_of, fresh_token, run_credential
 from tests.client.refused_addresses import REFUSING, REFUSING_TOO
 from tests.core.builders import done
-from tests.http.conftest import Site, StartSite
+from tests.daemon.http.conftest import Site, StartSite
 
 
 @pytest.fixture
@@ -136,7 +136,7 @@ async def test_a_watch_from_the_index_of_a_list_misses_nothing(client: Client) -
 
 
 async def test_a_watch_resumes_at_another_node(start_site: StartSite, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("peercron.http.streaming.HEARTBEAT_S", 0.01)
+    monkeypatch.setattr("peercron.daemon.http.streaming.HEARTBEAT_S", 0.01)
     first, second = await start_site(), await start_site("n2")
     async with Client([first.url, second.url]) as client:
         watched = client.state.watch(after=first.node.state.index)
@@ -164,7 +164,7 @@ async def test_a_watch_that_is_too_far_behind_raises_compacted(
 
 
 async def test_events_resume_at_another_node(start_site: StartSite, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("peercron.http.streaming.HEARTBEAT_S", 0.01)
+    monkeypatch.setattr("peercron.daemon.http.streaming.HEARTBEAT_S", 0.01)
     first, second = await start_site(), await start_site("n2")
     async with Client([first.url, second.url]) as client:
         events = client.events(after=str(first.node.state.index), kinds=["pool"], name="db")

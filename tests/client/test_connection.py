@@ -13,12 +13,12 @@ from typing import Any
 import aiohttp
 import pytest
 
-from peercron.api.frames import ResponseFrame
 from peercron.client.blocking_connection import Answer
 from peercron.client.connection import CONNECT_S, SEPARATE_REQUESTS_MAX, AsyncConnection
 from peercron.client.idempotency import IDEMPOTENCY_LEVEL
 from peercron.client.request_encoding import Request
 from peercron.errors import ConfigError, OutcomeUnknown, PeercronError, Unreachable
+from peercron.formats.api.frames import ResponseFrame
 from tests.local_server import serving
 from tests.manual_time_loop import run_in_manual_time
 

@@ -1,8 +1,8 @@
 """The client leaves out a field of a request only if the field has its default."""
 
-from peercron.api.queues import ItemBody
-from peercron.api.shared_state import IncrBody
 from peercron.client.endpoints import arguments_of
+from peercron.formats.api.queues import ItemBody
+from peercron.formats.api.shared_state import IncrBody
 
 
 def test_a_default_is_left_out():

@@ -10,8 +10,6 @@ import aiohttp
 import msgspec
 import pytest
 
-from peercron.api.credentials import digest_of, fresh_token
-from peercron.api.frames import PATH, RequestFrame, Requests
 from peercron.client import Client
 from peercron.client import frame_connections as client_frames
 from peercron.client.blocking_connection import Answer
@@ -23,13 +21,15 @@ from peercron.core.commands.leases import ExpireLease
 from peercron.core.commands.locks import ReleaseLock
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.model.tokens import Scope
+from peercron.daemon.http import app
+from peercron.daemon.http.app import ROUTES
+from peercron.daemon.http.routes.coordination import websocket_requests as server_frames
 from peercron.errors import Busy, ConfigError, LeaseLost, OutcomeUnknown, Refused
-from peercron.http import app
-from peercron.http.app import ROUTES
-from peercron.http.routes import websocket_requests as server_frames
+from peercron.formats.api.credentials import digest_of, fresh_token
+from peercron.formats.api.frames import PATH, RequestFrame, Requests
 from peercron.node import disconnects, lock_waiters
 from tests.client.frame_connections import frames_to, requests_of
-from tests.http.conftest import Site, StartSite
+from tests.daemon.http.conftest import Site, StartSite
 
 
 @pytest.fixture

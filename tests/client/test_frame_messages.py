@@ -11,7 +11,6 @@ import aiohttp
 import msgspec
 import pytest
 
-from peercron.api.frames import ACCEPTED, RequestFrame, Requests, ResponseFrame, Responses
 from peercron.client import frame_connections
 from peercron.client.connection import AsyncConnection
 from peercron.client.frame_connections import (
@@ -25,6 +24,7 @@ from peercron.client.frame_connections import (
 )
 from peercron.client.request_encoding import Request
 from peercron.errors import OutcomeUnknown, PeercronError, Unreachable
+from peercron.formats.api.frames import ACCEPTED, RequestFrame, Requests, ResponseFrame, Responses
 from tests.manual_time_loop import run_in_manual_time
 
 NODE = "http://a:1"

@@ -15,7 +15,7 @@ from peercron.core.commands.locks import ReleaseLock
 from peercron.errors import LeaseLost, NoLeader, Refused, Unreachable
 from tests.client.refused_addresses import REFUSING
 from tests.client.stalling_proxy import held_answers
-from tests.http.conftest import Site, StartSite
+from tests.daemon.http.conftest import Site, StartSite
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ import pytest
 from peercron.client import Client
 from peercron.core.commands.leases import ExpireLease
 from peercron.errors import LeaseLost, Refused, Unreachable
-from tests.http.conftest import Site
+from tests.daemon.http.conftest import Site
 
 
 @pytest.fixture

@@ -17,21 +17,21 @@ from typing import Any
 
 import pytest
 
-from peercron.background.tasks import BackgroundTasks
 from peercron.client import Client, Delivery, Item, Lock, Queue, SyncClient, SyncLock, SyncQueue
 from peercron.client.jobs import Jobs
 from peercron.client.loop_thread import LoopThread, _cancel_or_undo, iterate
 from peercron.client.shared_state import State
 from peercron.client.sync import SyncDelivery, SyncItem, SyncJobs, SyncState
 from peercron.clock import ManualClock
-from peercron.config.settings import load
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.members import OpenSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
+from peercron.daemon.background.tasks import BackgroundTasks
+from peercron.daemon.http.app import serve
 from peercron.errors import ConfigError, LeaseLost, PeercronError, Refused
-from peercron.http.app import serve
-from tests.http.conftest import NOW_MS, FakeNode
+from peercron.system.config.settings import load
+from tests.daemon.http.conftest import NOW_MS, FakeNode
 from tests.reserved_ports import free_port
 
 

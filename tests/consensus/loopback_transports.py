@@ -8,7 +8,7 @@ from typing import Any
 
 from peercron.consensus.messages import ProtocolError
 from peercron.consensus.transport import PeerAdmission, Transport
-from peercron.wire.frames import Claim, Credentials, secret_key
+from peercron.formats.wire.frames import Claim, Credentials, secret_key
 from tests.reserved_ports import free_port
 
 KEY = secret_key(b"open sesame")

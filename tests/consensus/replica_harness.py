@@ -15,7 +15,7 @@ from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotStore
 from peercron.consensus.step_output import Output
 from peercron.core.model.members import Configuration, Seat
-from peercron.wire.untyped_msgpack import pack
+from peercron.formats.wire.untyped_msgpack import pack
 from tests.sim.consensus_cluster import CollectedRestoration
 from tests.sim.simulated_disk import SimDisk
 

@@ -6,8 +6,8 @@ import asyncio
 from typing import Any
 
 from peercron.consensus.peer_connection import ConnectionOwner, PeerConnection
-from peercron.wire.frames import NONCE_BYTES, Channel, Claim, Credentials
-from peercron.wire.untyped_msgpack import pack, unpack
+from peercron.formats.wire.frames import NONCE_BYTES, Channel, Claim, Credentials
+from peercron.formats.wire.untyped_msgpack import pack, unpack
 
 
 class ScriptedPeer(asyncio.Transport):

@@ -13,7 +13,7 @@ from peercron.consensus.log_entry import BLANK
 from peercron.core.limits import MEMBERS_MAX
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.errors import TooOld
-from peercron.wire.untyped_msgpack import pack
+from peercron.formats.wire.untyped_msgpack import pack
 from tests.consensus.replica_harness import ReplicaHarness, command, new_disk, voters
 
 

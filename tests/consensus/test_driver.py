@@ -26,7 +26,7 @@ from peercron.consensus.snapshot_store import SnapshotStore
 from peercron.consensus.step_output import Output
 from peercron.consensus.transport import Transport
 from peercron.errors import DiskFull, NoLeader, TooOld
-from peercron.wire.frames import Credentials, secret_key
+from peercron.formats.wire.frames import Credentials, secret_key
 from tests.consensus.replica_harness import Timing, Values, caught_up_disk, command, voters
 from tests.reserved_ports import free_port
 

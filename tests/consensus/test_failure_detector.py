@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from peercron.config.timeouts import PROFILES
 from peercron.consensus.failure_detector import FailureDetector
+from peercron.system.config.timeouts import PROFILES
 from tests.consensus.replica_harness import ReplicaHarness
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from peercron.consensus.messages import SCHEMA, Message, ProtocolError, batches, check
-from peercron.wire.untyped_msgpack import pack, unpack
+from peercron.formats.wire.untyped_msgpack import pack, unpack
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 BATCH_BYTES_MAX = 256 << 10

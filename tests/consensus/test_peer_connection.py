@@ -12,7 +12,7 @@ import pytest
 
 from peercron.clock import ManualClock
 from peercron.consensus.peer_connection import PeerConnection
-from peercron.wire.frames import Claim, Credentials, secret_key
+from peercron.formats.wire.frames import Claim, Credentials, secret_key
 from tests.consensus.scripted_peer import ScriptedPeer
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from peercron.consensus.log_entry import BATCH
-from peercron.wire.untyped_msgpack import unpack
+from peercron.formats.wire.untyped_msgpack import unpack
 from tests.consensus.replica_harness import ReplicaHarness
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.

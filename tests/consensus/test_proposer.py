@@ -13,7 +13,7 @@ from peercron.core.commands.runs import RunJob
 from peercron.core.commands.shared_state import PutKey
 from peercron.errors import Busy, NoLeader, OutcomeUnknown
 from peercron.errors import Refused as RefusedError
-from peercron.wire.codec import pack_proposal, unpack_proposal
+from peercron.formats.wire.codec import pack_proposal, unpack_proposal
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 PROPOSAL_BYTES_MAX = 1 << 20

@@ -14,7 +14,7 @@ from peercron.consensus.log_matching import SafetyViolation
 from peercron.consensus.messages import ProtocolError
 from peercron.core.model.members import Role, Seat
 from peercron.errors import TooOld
-from peercron.wire.untyped_msgpack import pack
+from peercron.formats.wire.untyped_msgpack import pack
 from tests.consensus.replica_harness import ReplicaHarness, command, new_disk
 from tests.sim.consensus_mutants import CommitsOldTermsByCount, CountsAnswersOfOtherTerms, ForgetsVotes
 

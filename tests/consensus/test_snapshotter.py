@@ -16,7 +16,7 @@ from peercron.clock import ManualClock
 from peercron.consensus import snapshotter
 from peercron.consensus.snapshot_store import SnapshotStore, split_header
 from peercron.consensus.snapshotter import Snapshotter
-from peercron.telemetry.counters import Counters
+from peercron.system.telemetry.counters import Counters
 from tests.consensus.replica_harness import ReplicaHarness
 from tests.sim.simulated_disk import SimDisk
 

@@ -15,8 +15,8 @@ from peercron.consensus import dialer, peer_connection
 from peercron.consensus import transport as transport_module
 from peercron.consensus.transport import PeerAdmission, Transport
 from peercron.errors import PeerRejected
-from peercron.wire.frames import FRAME_BYTES_MAX, NONCE_BYTES, Channel, Claim, Credentials, secret_key
-from peercron.wire.untyped_msgpack import pack, unpack
+from peercron.formats.wire.frames import FRAME_BYTES_MAX, NONCE_BYTES, Channel, Claim, Credentials, secret_key
+from peercron.formats.wire.untyped_msgpack import pack, unpack
 from tests.consensus.loopback_transports import HOST, KEY, Network, RecordingListener, ScriptedAdmission
 from tests.consensus.scripted_peer import ScriptedPeer
 from tests.polling import until

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from peercron.consensus.transport import Transport
-from peercron.net.tls.certificates import NodeCertificates
-from peercron.wire.frames import Credentials, secret_key
+from peercron.formats.wire.frames import Credentials, secret_key
+from peercron.system.net.tls.certificates import NodeCertificates
 from tests.consensus.loopback_transports import HOST, RecordingListener, ScriptedAdmission
-from tests.net.tls.certificate_authority import Authority
+from tests.machine.net.tls.certificate_authority import Authority
 from tests.polling import until
 from tests.reserved_ports import free_port
 

@@ -21,8 +21,8 @@ from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.core.reasons import stored, words
 from peercron.core.stored_format import level_of_field, since
 from tests.core.builders import code, done, info
-from tests.wire.format_listing import replicated_types
-from tests.wire.random_rows import COMMANDS
+from tests.formats.wire.format_listing import replicated_types
+from tests.formats.wire.random_rows import COMMANDS
 
 VERSIONS = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0"}
 

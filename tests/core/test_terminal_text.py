@@ -1,4 +1,4 @@
-"""The error line of a run is the text that a terminal shows. tests/ui/test_log_parser.py compares with an emulator."""
+"""The error line of a run is the text that a terminal shows. The tests of the dashboard compare with an emulator."""
 
 import pytest
 

@@ -13,7 +13,6 @@ import pytest
 from click.testing import CliRunner, Result
 
 from peercron.cli.root import cli
-from peercron.config.timeouts import PROFILES
 from peercron.consensus.configurations import founding
 from peercron.consensus.file_operations import FolderDisk
 from peercron.consensus.journal import Journal
@@ -27,10 +26,11 @@ from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Configuration, MemberInfo, Seat
 from peercron.daemon.recovery import SurvivingMember
 from peercron.errors import DataDirError
+from peercron.formats.wire.codec import pack_proposal
+from peercron.formats.wire.untyped_msgpack import pack
 from peercron.node.data_dir import DataDir, cluster_name
 from peercron.node.state_machine import StateMachine
-from peercron.wire.codec import pack_proposal
-from peercron.wire.untyped_msgpack import pack
+from peercron.system.config.timeouts import PROFILES
 
 PEERS = ("a:1", "b:1", "c:1")
 SEATS = tuple(Seat(peer, peer[0], peer) for peer in PEERS)

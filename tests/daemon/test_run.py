@@ -13,7 +13,7 @@ from peercron.daemon import run
 from peercron.daemon.run import _failure
 from peercron.daemon.systemd import SystemdReporter
 from peercron.errors import Expelled, NoLeader, OutcomeUnknown, Refused
-from peercron.execution.guardian_restart import GuardianNotStarted
+from peercron.execution.guardian_client.restart import GuardianNotStarted
 
 
 @pytest.mark.parametrize(

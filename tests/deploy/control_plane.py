@@ -16,7 +16,7 @@ from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any
 
-from tests.net.tls.certificate_authority import Authority
+from tests.machine.net.tls.certificate_authority import Authority
 from tests.system.processes import wait_for
 
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "helm")

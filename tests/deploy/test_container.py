@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import yaml
 
-from peercron.config.fields import FIELDS
+from peercron.system.config.fields import FIELDS
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = ROOT / "deploy" / "container"

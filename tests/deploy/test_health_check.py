@@ -19,7 +19,7 @@ from peercron.daemon import health_check
 from peercron.daemon.health_check import check
 from tests.deploy.control_plane import free_ports
 from tests.deploy.kubelet import ROOT
-from tests.net.tls.certificate_authority import Authority
+from tests.machine.net.tls.certificate_authority import Authority
 from tests.system.processes import wait_for
 
 

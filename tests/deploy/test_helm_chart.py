@@ -12,11 +12,11 @@ from itertools import pairwise
 import pytest
 import yaml
 
-from peercron.config.fields import FIELDS
 from peercron.core.limits import MEMBERS_MAX
+from peercron.system.config.fields import FIELDS
 from tests.deploy import control_plane, kubelet
 from tests.deploy.control_plane import CHART, IMAGE, ControlPlane, helm
-from tests.net.tls.certificate_authority import Authority
+from tests.machine.net.tls.certificate_authority import Authority
 from tests.system.netns import Network, unavailable_reason
 from tests.system.processes import wait_for
 

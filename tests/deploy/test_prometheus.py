@@ -12,11 +12,11 @@ import pytest
 import yaml
 from prometheus_client.core import Metric
 
-from peercron.config.settings import load
 from peercron.core.cluster_state import ClusterState
-from peercron.http.routes.metrics import MetricsRegistry
-from peercron.metrics.node import all_metrics
-from tests.http.conftest import NOW_MS, FakeNode
+from peercron.daemon.http.routes.monitoring.metrics import MetricsRegistry
+from peercron.daemon.metrics.node import all_metrics
+from peercron.system.config.settings import load
+from tests.daemon.http.conftest import NOW_MS, FakeNode
 from tests.style.project_tools import ROOT
 
 FOLDER = ROOT / "deploy" / "prometheus"

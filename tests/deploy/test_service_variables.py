@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from peercron.cli.root import cli
-from peercron.config.settings import load
+from peercron.system.config.settings import load
 from tests.deploy.kubelet import service_variables
 
 FLAGS = {"peers": "127.0.0.1:7400"}

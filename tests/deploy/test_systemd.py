@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from peercron.config.fields import FIELDS, WORKER_FIELDS
 from peercron.execution.guardian import activation
+from peercron.system.config.fields import FIELDS, WORKER_FIELDS
 
 FOLDER = Path(__file__).resolve().parents[2] / "deploy" / "systemd"
 UNIT = (FOLDER / "peercron.service").read_text(encoding="utf-8")

@@ -15,7 +15,7 @@ import peercron
 from peercron.client import own_cluster
 from peercron.embedded.peers import DEFAULT, HTTP_OFFSET, Peers, read_peers
 from peercron.errors import ConfigError
-from peercron.net.address import beside
+from peercron.system.net.address import beside
 from tests.client.refused_addresses import REFUSING
 from tests.polling import until
 

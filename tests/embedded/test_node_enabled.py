@@ -6,7 +6,7 @@ import pytest
 
 from peercron.embedded import node_enabled
 from peercron.errors import ConfigError
-from peercron.execution import class_process_pool
+from peercron.execution.job_classes import process_pool as class_process_pool
 
 
 @pytest.mark.parametrize(

@@ -13,10 +13,10 @@ import socket
 import pytest
 
 from peercron.core.model.runs import AttemptState
-from peercron.execution.guardian_folders import socket_address
+from peercron.execution.guardian.folders import socket_address
 from peercron.execution.leftover_processes import claim_guardian_lock
 from tests.execution.conftest import Harness, is_dead
-from tests.execution.test_old_guardians import Restarts
+from tests.execution.guardian_client.test_old_guardians import Restarts
 from tests.polling import until
 
 pytestmark = pytest.mark.processes

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from peercron.execution.application_calls import CANCEL_S, NODE_ENDS_S, NOT_CANCELLED, NoApplication, call_application
-from peercron.execution.guardian_protocol import decode, encode
+from peercron.execution.guardian.protocol import decode, encode
 from tests.manual_time_loop import run_in_manual_time
 
 WORK = {"target": "m:f"}

@@ -25,7 +25,7 @@ import pytest
 from peercron.errors import ConfigError, Problem
 from peercron.execution import application_calls, class_process, linux
 from peercron.execution.application_calls import NoApplication
-from peercron.execution.class_work import result_of
+from peercron.execution.job_classes.work import result_of
 from peercron.jobs import class_loader
 from tests.manual_time_loop import ManualTimeLoop, run_in_manual_time
 

@@ -4,7 +4,7 @@ import gzip
 
 import pytest
 
-from peercron.execution.output_copies import check_copy
+from peercron.execution.outputs.copies import check_copy
 
 
 def test_a_second_stream_cannot_hide_behind_a_short_one():

@@ -19,10 +19,12 @@ import pytest
 import peercron
 from peercron.clock import SystemClock
 from peercron.core.model.runs import AttemptState
-from peercron.execution import guardian_connection, guardian_restart, leftover_processes
+from peercron.execution import leftover_processes
 from peercron.execution.constants import LEFTOVER_KILL_S, LINE_BYTES_MAX, RESTART_S_MAX, RESTART_S_MIN, RUNNING_MAX_MAX
 from peercron.execution.guardian import guardian as guardians
-from peercron.execution.guardian_protocol import Launch, LineBuffer, decode, encode
+from peercron.execution.guardian.protocol import Launch, LineBuffer, decode, encode
+from peercron.execution.guardian_client import connection as guardian_connection
+from peercron.execution.guardian_client import restart as guardian_restart
 from peercron.execution.host_processes import _children, find_process
 from peercron.execution.interfaces import ExecutionConfig
 from peercron.execution.lease import Lease

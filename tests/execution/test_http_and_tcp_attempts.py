@@ -27,7 +27,7 @@ from peercron.core.model.task_kinds import HttpTask
 from peercron.execution import http_request, lease
 from peercron.execution.constants import HTTP_BODY_BYTES_MAX, HTTP_REDIRECTS_MAX
 from peercron.execution.interfaces import Until
-from peercron.net.forward_proxy import ForwardProxy
+from peercron.system.net.forward_proxy import ForwardProxy
 from tests.execution.conftest import Harness
 from tests.local_server import serving
 from tests.polling import until

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 import peercron
-from peercron.execution.guardian_protocol import LineBuffer, decode, encode
+from peercron.execution.guardian.protocol import LineBuffer, decode, encode
 from peercron.execution.leftover_processes import claim_guardian_lock
 
 pytestmark = pytest.mark.processes

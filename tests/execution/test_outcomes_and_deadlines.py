@@ -24,7 +24,7 @@ from peercron.execution.guardian.attempt import (
     result_of,
     result_without_report,
 )
-from peercron.execution.guardian_protocol import Launch, LineBuffer, LineTooLong
+from peercron.execution.guardian.protocol import Launch, LineBuffer, LineTooLong
 from peercron.execution.lease import Deadlines, Lease
 from peercron.execution.process_attempts import file_stem
 from peercron.execution.shepherd.guardian_context import GuardianContext

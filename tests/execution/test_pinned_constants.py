@@ -13,11 +13,11 @@ from peercron.execution import (
     constants,
     flow_result_files,
     http_request,
-    output,
-    output_copies,
-    output_search,
     tcp_exchange,
 )
+from peercron.execution.outputs import copies as output_copies
+from peercron.execution.outputs import output
+from peercron.execution.outputs import search as output_search
 from peercron.execution.shepherd import command_start, shepherd
 
 KIB, MIB = 1 << 10, 1 << 20

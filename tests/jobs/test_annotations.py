@@ -12,8 +12,8 @@ import pytest
 
 from peercron.apscheduler.call_param import describe_call
 from peercron.contrib.apscheduler import BackgroundScheduler
+from peercron.system.text.json_conversion import from_json
 from peercron.testing import LocalCluster
-from peercron.text.json_conversion import from_json
 
 Load = Callable[[str], ModuleType]
 IMPORTS = """

@@ -15,11 +15,11 @@ import peercron
 from peercron import Job, PlainRunContext, RunContext, cron, every, once
 from peercron.core.limits import CHECKPOINT_BYTES_MAX
 from peercron.errors import ConfigError
+from peercron.formats.jobspec.parse import read_document, read_job
+from peercron.formats.jobspec.schema import JOB_KEYS
 from peercron.jobs import Facts, class_loader
 from peercron.jobs.context import payload_value
 from peercron.jobs.job_class import describe_error, name_of, perform
-from peercron.jobspec.parse import read_document, read_job
-from peercron.jobspec.schema import JOB_KEYS
 
 
 class Reindex(Job):

@@ -18,7 +18,7 @@ from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import Configuration, MemberInfo, Role
 from peercron.node.cluster_status import ClusterStatus
 from peercron.node.membership.last_seen import LastSeen
-from tests.http.openapi_check import check_schema
+from tests.daemon.http.openapi_check import check_schema
 from tests.node.fake_consensus import Driver, driver
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.

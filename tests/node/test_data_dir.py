@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from peercron.errors import ConfigError, DataDirError, TooOld
-from peercron.host import locked_directory
 from peercron.node.data_dir import OWN_SECRET, RETIRED, SESSION_STEP, DataDir, cluster_id, cluster_name, is_of_copy
+from peercron.system.host import locked_directory
 
 PEERS = ("a:1", "b:1", "c:1")
 
@@ -235,8 +235,8 @@ def test_an_unreadable_secret_raises_an_error(tmp_path: Path) -> None:
 
 def test_a_reboot_changes_the_place_and_a_copy_also_the_machine(tmp_path: Path, monkeypatch) -> None:
     boot_id = tmp_path / "boot_id"
-    monkeypatch.setattr("peercron.host.locked_directory.BOOT_ID", boot_id)
-    monkeypatch.setattr("peercron.host.locked_directory.machine_identity", lambda: "cafe 00:0a")
+    monkeypatch.setattr("peercron.system.host.locked_directory.BOOT_ID", boot_id)
+    monkeypatch.setattr("peercron.system.host.locked_directory.machine_identity", lambda: "cafe 00:0a")
     original, copy = DataDir(tmp_path / "a"), DataDir(tmp_path / "b")
     assert original.place() == "", "without the id of the boot, a clone would have the same place"
     boot_id.write_text("1")
@@ -244,7 +244,7 @@ def test_a_reboot_changes_the_place_and_a_copy_also_the_machine(tmp_path: Path, 
     assert (copy.place() == place, copy.machine() == machine, "cafe" in machine) == (False, False, False)
     boot_id.write_text("2")
     assert (original.place() == place, original.machine() == machine) == (False, True)
-    monkeypatch.setattr("peercron.host.locked_directory.machine_identity", lambda: "")
+    monkeypatch.setattr("peercron.system.host.locked_directory.machine_identity", lambda: "")
     assert original.machine() == ""
     original.close()
     copy.close()

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from peercron.api.credentials import digest_of, is_token
 from peercron.consensus.log_entry import BATCH, NO_OP, Entry
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import KnownTokens, Scope, Token
 from peercron.errors import ConfigError
+from peercron.formats.api.credentials import digest_of, is_token
+from peercron.formats.wire.untyped_msgpack import pack
 from peercron.node.data_dir import DataDir, Identity
 from peercron.node.first_token import first_token
-from peercron.wire.untyped_msgpack import pack
 
 #: Written out instead of imported, so that these tests fail if the code changes this value.
 CLOCKS_DIFFER_MS = 60_000

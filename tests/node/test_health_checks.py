@@ -16,10 +16,10 @@ from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.limits import HEALTH_REPORTS_MAX
 from peercron.core.model.health_checks import Check, EndpointProbe, Probe
 from peercron.errors import NoLeader, OutcomeUnknown
+from peercron.execution.probes.single_probe import Result
+from peercron.execution.reconciler import health_reports
 from peercron.node.health_checks import HealthReporter
 from peercron.node.state_machine import StateMachine
-from peercron.probes.single_probe import Result
-from peercron.reconciler import health_reports
 from tests.core.builders import NOW, definition, done, info
 from tests.manual_time_loop import run_in_manual_time
 

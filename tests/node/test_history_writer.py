@@ -18,13 +18,13 @@ from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.policies import Keep
 from peercron.core.model.runs import AttemptState
 from peercron.errors import Refused
-from peercron.history.history_file import Gap, HistoryFile
-from peercron.history.limits import FREE_BYTES_MIN, FREE_SHARE_MIN, QUESTIONS_MAX
-from peercron.history.queries import Window, gaps, newest_runs
 from peercron.node import history_writer as history
+from peercron.node.history.history_file import Gap, HistoryFile
+from peercron.node.history.limits import FREE_BYTES_MIN, FREE_SHARE_MIN, QUESTIONS_MAX
+from peercron.node.history.queries import Window, gaps, newest_runs
 from peercron.node.history_writer import History
 from tests.core.builders import HOUR, NOW, cluster, done, finished, fired, only_run, put
-from tests.history.rows import open_file, row
+from tests.node.history.rows import open_file, row
 from tests.polling import until
 
 #: Timeout of a query. Only a query that would never end takes so long.

@@ -16,7 +16,7 @@ from peercron.core.commands import Command
 from peercron.core.commands.jobs import ApplyJobs, PauseJob, PutJob
 from peercron.errors import NoLeader, Refused
 from peercron.execution.interfaces import ImportedModule
-from peercron.jobspec.parse import JobsDocument, read_document, read_job
+from peercron.formats.jobspec.parse import JobsDocument, read_document, read_job
 from peercron.node import jobs_from_modules
 from peercron.node.jobs_from_modules import JobImports, ModuleResult, import_command, skipped_jobs
 from peercron.node.module_import_problems import ImportProblems

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from peercron.clock import ManualClock
-from peercron.config.timeouts import PROFILES
 from peercron.core.model.members import Role
 from peercron.errors import NoLeader, PeercronError, Refused
 from peercron.node.leadership import Leadership
+from peercron.system.config.timeouts import PROFILES
 from tests.manual_time_loop import run_in_manual_time
 from tests.node.fake_consensus import Driver, driver
 

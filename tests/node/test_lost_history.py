@@ -14,13 +14,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from peercron.doctor.history import REPAIRED_MS, history_findings
-from peercron.history.damage import Damaged, aside_path
-from peercron.history.history_file import Gap, HistoryFile, Retention
-from peercron.history.limits import FREE_BYTES_MIN
+from peercron.daemon.doctor.history import REPAIRED_MS, history_findings
 from peercron.node import history_writer
+from peercron.node.history.damage import Damaged, aside_path
+from peercron.node.history.history_file import Gap, HistoryFile, Retention
+from peercron.node.history.limits import FREE_BYTES_MIN
 from tests.core.builders import NOW, cluster, put
-from tests.history.rows import open_file, row
+from tests.node.history.rows import open_file, row
 from tests.node.test_history_writer import Member, _no_pauses  # noqa: F401
 from tests.polling import until
 

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from peercron.config.timeouts import PROFILES
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Verdict
@@ -23,6 +22,7 @@ from peercron.errors import DataDirError, NoLeader, OutcomeUnknown
 from peercron.node import member_sessions
 from peercron.node.data_dir import SESSION_STEP, Identity
 from peercron.node.member_sessions import NodeSessions
+from peercron.system.config.timeouts import PROFILES
 from tests.node.fake_consensus import driver
 from tests.polling import until
 

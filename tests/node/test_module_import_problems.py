@@ -6,8 +6,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from peercron.clock import ManualClock
+from peercron.formats.wire.untyped_msgpack import pack
 from peercron.node.module_import_problems import ImportProblems
-from peercron.wire.untyped_msgpack import pack
 from tests.node.fake_consensus import driver
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.

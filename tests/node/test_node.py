@@ -14,7 +14,6 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 
 from peercron.clock import ManualClock
-from peercron.config.settings import load
 from peercron.core.model.members import Role, Seat
 from peercron.core.model.tokens import KnownTokens
 from peercron.errors import DataDirError, NoLeader
@@ -22,6 +21,7 @@ from peercron.node import node as node_module
 from peercron.node.data_dir import RETIRED, DataDir
 from peercron.node.membership.rejoin import ENDED
 from peercron.node.node import Node
+from peercron.system.config.settings import load
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 LEARNER_LEAVE_S = 1.0

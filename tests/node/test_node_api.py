@@ -23,7 +23,7 @@ from peercron.execution.interfaces import ImportedModule
 from peercron.node.api import ONCE_LEVEL, NodeApi, open_access_warning
 from peercron.node.change_waiters import StateWaiters
 from peercron.node.jobs_from_modules import ModuleResult
-from peercron.telemetry.counters import Gauges
+from peercron.system.telemetry.counters import Gauges
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 AUDIT_LEVEL = 3

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from peercron.config.settings import Settings, load
 from peercron.consensus.configurations import founding
 from peercron.consensus.journal import Journal
 from peercron.consensus.log_entry import BLANK
@@ -17,6 +16,7 @@ from peercron.node.data_dir import DataDir, Identity, cluster_id
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.open_data_dir import founders, identify, open_replica
 from peercron.node.state_machine import StateMachine
+from peercron.system.config.settings import Settings, load
 from tests.node.test_node import open_files
 
 WRONG = "127.0.0.1:1,127.0.0.1:2,127.0.0.1:33"

@@ -9,14 +9,14 @@ from typing import Any, cast
 import pytest
 
 from peercron.clock import ManualClock, SystemClock
-from peercron.config.settings import load
 from peercron.consensus.file_operations import FolderDisk
 from peercron.execution.interfaces import ExecutionConfig
-from peercron.history.history_file import Retention
+from peercron.formats.wire.frames import Credentials, secret_key
 from peercron.node import injected_dependencies
 from peercron.node.data_dir import DataDir, Identity
+from peercron.node.history.history_file import Retention
 from peercron.node.injected_dependencies import NodeDependencies
-from peercron.wire.frames import Credentials, secret_key
+from peercron.system.config.settings import load
 
 A = "127.0.0.1:1"
 

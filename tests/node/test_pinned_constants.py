@@ -9,6 +9,7 @@ from types import ModuleType
 from typing import Any
 
 from peercron.core.limits import MEMBERS_MAX
+from peercron.execution.reconciler import health_reports, reconciler
 from peercron.node import (
     client_leases,
     cluster_status,
@@ -30,7 +31,6 @@ from peercron.node.membership import (
     own_membership,
 )
 from peercron.node.slice_mode import journal, reporter, runner
-from peercron.reconciler import health_reports, reconciler
 
 EXPECTED: dict[ModuleType, dict[str, Any]] = {
     client_leases: {

@@ -15,9 +15,9 @@ from peercron.core.command_result import Done, Refusal, Refused
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.idempotency import Once
 from peercron.errors import Busy, NoLeader, OutcomeUnknown
+from peercron.formats.wire.codec import unpack_proposal
 from peercron.node.proposals import Proposals
-from peercron.telemetry.counters import Counters
-from peercron.wire.codec import unpack_proposal
+from peercron.system.telemetry.counters import Counters
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 PENDING_MAX = 4_096

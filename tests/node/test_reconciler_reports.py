@@ -22,10 +22,10 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import HttpTask
 from peercron.errors import NoLeader
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
+from peercron.execution.reconciler import reconciler as dispatching
+from peercron.execution.reconciler.reconciler import Reconciler
 from peercron.node.state_assignments import StateAssignments
 from peercron.node.state_machine import StateMachine
-from peercron.reconciler import reconciler as dispatching
-from peercron.reconciler.reconciler import Reconciler
 from tests.core.builders import NOW, cluster, fired, put
 from tests.manual_time_loop import run_in_manual_time
 

@@ -12,7 +12,6 @@ from typing import Any, cast
 import pytest
 
 from peercron.clock import Clock, ManualClock, SystemClock
-from peercron.config.timeouts import Timers
 from peercron.core.command_result import Verdict
 from peercron.core.commands import Command
 from peercron.core.commands.members import ExpireSession
@@ -21,6 +20,7 @@ from peercron.errors import NoLeader
 from peercron.node.data_dir import Identity
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.state_machine import StateMachine
+from peercron.system.config.timeouts import Timers
 from tests.node.fake_consensus import Driver, driver
 from tests.polling import until
 

@@ -9,8 +9,8 @@ import pytest
 from benchmarks.scale.prepared_data_dirs import add_past_runs, large_state
 from peercron.core.commands.jobs import DeleteJob, PauseJob
 from peercron.core.commands.shared_state import PutKey
+from peercron.formats.wire.snapshot import SnapshotUnreadable, blocks, digest, freeze
 from peercron.node.state_machine import StateMachine
-from peercron.wire.snapshot import SnapshotUnreadable, blocks, digest, freeze
 from tests.core.builders import done
 
 NOW_MS = 1_800_000_000_000

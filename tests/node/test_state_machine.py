@@ -17,8 +17,8 @@ from peercron.core.commands.members import OpenSession
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.members import Configuration, MemberInfo, Seat
 from peercron.errors import TooOld
+from peercron.formats.wire.codec import pack_proposal
 from peercron.node.state_machine import StateMachine
-from peercron.wire.codec import pack_proposal
 from tests.core.builders import definition
 from tests.core.state_digest import digest
 

@@ -15,11 +15,11 @@ from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapsho
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
 from peercron.errors import TooOld
+from peercron.formats.wire.codec import pack_proposal
 from peercron.node.state_machine import StateMachine
-from peercron.wire.codec import pack_proposal
 from tests.core.state_digest import digest
-from tests.wire.test_snapshot import some_state
-from tests.wire.test_snapshot_parts_reader import digest_of, large_state, newer, parts_of
+from tests.formats.wire.test_snapshot import some_state
+from tests.formats.wire.test_snapshot_parts_reader import digest_of, large_state, newer, parts_of
 
 NOW = 2_000_000
 

@@ -13,9 +13,9 @@ from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.tokens import Scope, Token
+from peercron.formats.wire.codec import pack_proposal
+from peercron.formats.wire.untyped_msgpack import pack
 from peercron.node.unapplied_tokens import AccessTokens
-from peercron.wire.codec import pack_proposal
-from peercron.wire.untyped_msgpack import pack
 
 OPS = CreateToken("ops", b"o" * 32, (Scope.ADMIN,))
 CI = CreateToken("ci", b"c" * 32, (Scope.RUN,), ttl_ms=1_000)

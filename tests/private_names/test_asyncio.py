@@ -10,10 +10,10 @@ import ssl
 import pytest
 import trustme
 
-from peercron.http.routes.worker_connections import READ_BYTES, _shrink_read_buffer
+from peercron.daemon.http.routes.cluster.worker_connections import READ_BYTES, _shrink_read_buffer
 from tests.private_names.uses import guards
 
-WORKER_CONNECTIONS = "http/routes/worker_connections.py"
+WORKER_CONNECTIONS = "daemon/http/routes/cluster/worker_connections.py"
 #: More than two small reads take, and less than a pair of sockets holds.
 CONTENT = bytes(range(256)) * 256
 

@@ -16,12 +16,12 @@ from peercron.core.commands.members import OpenSession
 from peercron.core.commands.runs import RunJob
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.members import MemberInfo
+from peercron.formats.wire.codec import pack_proposal
+from peercron.formats.wire.frames import NONCE_BYTES, Channel, Credentials, secret_key
+from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.node.state_machine import StateMachine
-from peercron.wire.codec import pack_proposal
-from peercron.wire.frames import NONCE_BYTES, Channel, Credentials, secret_key
-from peercron.wire.untyped_msgpack import pack, unpack
+from tests.formats.wire.random_rows import COMMANDS
 from tests.sim.consensus_cluster import Member, World
-from tests.wire.random_rows import COMMANDS
 
 KEY = secret_key(b"s")
 

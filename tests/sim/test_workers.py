@@ -9,8 +9,8 @@ from peercron.consensus.snapshot_store import SnapshotStore
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.policies import Mode
 from peercron.daemon.recovery import SurvivingMember
+from peercron.formats.wire.snapshot_file import Header, SnapshotFileWriter
 from peercron.node.snapshot_restore import SnapshotUpload, receive_snapshot, restore_snapshot
-from peercron.wire.snapshot_file import Header, SnapshotFileWriter
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.host import SimDataDir
 from tests.sim.nodes.run import plan_of, run

@@ -1,4 +1,4 @@
-"""The tests of `core`, `jobspec` and `wire` cover nearly every line and branch of these packages."""
+"""The tests of `core`, `views`, `jobspec` and `wire` cover nearly every line and branch of these packages."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.lint
 
 #: Minimum percentage of covered lines and branches in each file.
 MINIMUM_PERCENT = 93
-PURE = ("core", "jobspec", "wire")
+PURE = ("core", "views", "formats/jobspec", "formats/wire")
 #: Long tests with very many random cases. Coverage must not depend on them.
 LEFT_OUT = ("tests/core/test_simulated_cluster.py", "tests/core/schedule/test_slots_oracle.py")
 

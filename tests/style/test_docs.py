@@ -20,13 +20,13 @@ import msgspec
 import pytest
 
 from peercron.cli.root import cli
-from peercron.config import settings
 from peercron.core import limits
+from peercron.daemon.http.app import BODY_BYTES_MAX
 from peercron.execution import constants as execution_limits
-from peercron.http.app import BODY_BYTES_MAX
-from peercron.jobspec.keys import split_annotation
-from peercron.jobspec.parse import read_document
-from peercron.jobspec.schema import DOCUMENT_KEYS, JobTable, Table
+from peercron.formats.jobspec.keys import split_annotation
+from peercron.formats.jobspec.parse import read_document
+from peercron.formats.jobspec.schema import DOCUMENT_KEYS, JobTable, Table
+from peercron.system.config import settings
 from tests.style.docs_pages import PAGES, code_blocks
 from tests.style.project_tools import ROOT
 from tests.style.write_reference import reference
@@ -34,7 +34,7 @@ from tests.style.write_reference import reference
 #: A row of a table in docs/jobs.md or docs/alerts.md: | `key` | type | default | example | meaning |
 _KEY_ROW = re.compile(r"^\| `([a-z][\w.]*)` \|[^|\n]*\|([^|\n]*)\|([^|\n]*)\|[^|\n]*\|$", re.MULTILINE)
 _CODE_SPAN = re.compile(r"`([^`]+)`")
-#: A path such as `peercron/core/limits.py`, `tests/sim` or `peercron/http/routes/*.py`.
+#: A path such as `peercron/core/limits.py`, `tests/sim` or `peercron/daemon/http/routes/*.py`.
 _PROJECT_PATH = re.compile(r"^(?:peercron|tests|benchmarks|deploy)/[\w./*-]*$")
 #: A program of the project, such as `python -m tests.system.soak` or `tests.system.soak --minutes 3`.
 _MODULE = re.compile(r"(?:python -m |`)((?:tests|benchmarks)\b[\w.]*)(?![\w./])")

@@ -20,24 +20,25 @@ PURE = "core has no clock, no IO and no randomness"
 
 #: File, forbidden import, and the contract that must detect it.
 BREAKS = (
-    ("core/model/jobs.py", "import peercron.config.settings", LAYERS),
+    ("core/model/jobs.py", "import peercron.system.config.settings", LAYERS),
+    ("core/model/locks.py", "import peercron.views", LAYERS),
     ("errors.py", "import peercron.core.model.jobs", LAYERS),
-    ("wire/__init__.py", "import peercron.consensus", LAYERS),
+    ("formats/wire/__init__.py", "import peercron.consensus", LAYERS),
     ("consensus/__init__.py", "import peercron.execution", LAYERS),
     ("execution/__init__.py", "import peercron.consensus", LAYERS),
     ("execution/__init__.py", "import peercron.node", LAYERS),
-    ("node/node.py", "import peercron.http", LAYERS),
+    ("node/node.py", "import peercron.daemon.http", LAYERS),
     ("cli/__init__.py", "import peercron.node", "the command line starts without the node's modules"),
     ("core/model/shared_state.py", "import asyncio", PURE),
     ("core/model/runs.py", "import time", PURE),
     ("core/apply/__init__.py", "import random", PURE),
     ("core/model/members.py", "import aiohttp", PURE),
     ("node/node.py", "import pysyncobj", "only consensus.raft uses pysyncobj"),
-    ("http/__init__.py", "import msgpack", "only wire and the journal use msgpack"),
+    ("daemon/http/__init__.py", "import msgpack", "only wire and the journal use msgpack"),
     ("node/node.py", "import aiohttp", "only the packages that speak HTTP use aiohttp"),
     ("worker/worker.py", "import peercron.core.apply", "a worker runs without the modules of a member"),
     ("node/node.py", "import prometheus_client", "only metrics and http use prometheus_client"),
-    ("http/routes/jobs.py", "import peercron.http.openapi.document", OPENAPI),
+    ("daemon/http/routes/jobs/jobs.py", "import peercron.daemon.http.openapi.document", OPENAPI),
     ("core/planner/planner.py", "import croniter", "only core.schedule.slots uses croniter"),
 )
 
@@ -55,12 +56,12 @@ def test_the_contracts_are_kept() -> None:
 
 
 def copy_with(lines: Iterable[tuple[str, str]], folder: Path) -> Path:
-    """Copy the package into the folder, and add each of these lines to its file."""
-    shutil.copytree(ROOT / "peercron", folder / "peercron", ignore=shutil.ignore_patterns("__pycache__", "ui"))
+    """Copy the package into the folder, and add each of these lines to its file, as an import for types."""
+    shutil.copytree(ROOT / "peercron", folder / "peercron", ignore=shutil.ignore_patterns("__pycache__", "*.js"))
     shutil.copy(ROOT / "pyproject.toml", folder)
     for file, line in lines:
         with (folder / "peercron" / file).open("a") as code:
-            code.write(f"\n{line}\n")
+            code.write(f"\nif TYPE_CHECKING:\n    {line}\n")
     return folder
 
 
@@ -71,6 +72,10 @@ def test_forbidden_imports_are_detected(tmp_path: Path) -> None:
         module = f"peercron/{file}".removesuffix(".py").removesuffix("/__init__").replace("/", ".")
         found = result.stdout.partition(f"\n{contract}\n---")[2].partition("\n---")[0]
         assert f"{module} -> {line.removeprefix('import ')} (l." in found, f"{line!r} in {file} was not detected"
+
+
+def test_there_are_at_most_19_packages() -> None:
+    assert len(list((ROOT / "peercron").glob("*/__init__.py"))) <= 19
 
 
 def test_a_module_without_a_layer_is_detected(tmp_path: Path) -> None:

@@ -14,20 +14,21 @@ from typing import Any
 import click
 from prometheus_client.core import Metric
 
-from peercron.cli import errors, run_worker
+from peercron.cli import errors
+from peercron.cli.cluster import run_worker
 from peercron.cli.root import COMMANDS, cli
-from peercron.config.fields import FIELDS
-from peercron.config.settings import load
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_statistics import Statistics
-from peercron.http.errors import title_of
-from peercron.http.openapi.errors import STATUSES, codes_of
-from peercron.http.openapi.tags import TAG_OF
-from peercron.http.routes.metrics import MetricsRegistry
-from peercron.metrics.cluster import cluster_metrics
-from peercron.metrics.node import all_metrics
-from tests.http.conftest import NOW_MS, FakeNode
-from tests.http.openapi_check import DOCUMENT
+from peercron.daemon.http.errors import title_of
+from peercron.daemon.http.openapi.errors import STATUSES, codes_of
+from peercron.daemon.http.openapi.tags import TAG_OF
+from peercron.daemon.http.routes.monitoring.metrics import MetricsRegistry
+from peercron.daemon.metrics.cluster import cluster_metrics
+from peercron.daemon.metrics.node import all_metrics
+from peercron.system.config.fields import FIELDS
+from peercron.system.config.settings import load
+from tests.daemon.http.conftest import NOW_MS, FakeNode
+from tests.daemon.http.openapi_check import DOCUMENT
 from tests.style.project_tools import ROOT
 
 PAGE = ROOT / "docs" / "reference.md"

@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from peercron.config.timeouts import PROFILES
+from peercron.system.config.timeouts import PROFILES
 from tests.system.ledger_checker import read_recorder_log
 from tests.system.modes_record import Attempt, attempts_from
 from tests.system.processes import Cluster, Node, cluster_in, wait_for

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from peercron.execution.guardian_folders import guardian_folders
+from peercron.execution.guardian.folders import guardian_folders
 from peercron.execution.host_processes import Process, send_signal_to_all
 from peercron.execution.leftover_processes import lock_holder
 from tests.reserved_ports import free_ports

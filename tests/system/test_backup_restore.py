@@ -16,9 +16,9 @@ import pytest
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.shared_state import Key
 from peercron.core.queries.runs import entries_of
-from peercron.core.views.json_rows import instant
-from peercron.wire.snapshot import blocks, freeze, read_snapshot
-from peercron.wire.snapshot_file import Header, SnapshotFileReader, SnapshotFileWriter, decompress_chunk
+from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
+from peercron.formats.wire.snapshot_file import Header, SnapshotFileReader, SnapshotFileWriter, decompress_chunk
+from peercron.views.json_rows import instant
 from tests.system.processes import Cluster, Node, cluster_in, wait_for
 from tests.system.soak import recorder_command
 

@@ -14,13 +14,13 @@ from contextlib import contextmanager, suppress
 import pytest
 
 from peercron.client import Connection
-from peercron.daemon.host_node import other_members
-from peercron.daemon.host_node.other_members import is_in_use
+from peercron.embedded.host_node import other_members
+from peercron.embedded.host_node.other_members import is_in_use
 from peercron.embedded.peers import HTTP_OFFSET
 from peercron.errors import PeercronError
 from peercron.execution.host_processes import descendants
-from peercron.net.address import beside
 from peercron.node.membership import rejoin
+from peercron.system.net.address import beside
 from tests.system.applications import ROOT, App, free_addresses, until
 
 pytestmark = pytest.mark.timeout(600)

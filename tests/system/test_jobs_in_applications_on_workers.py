@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from peercron.config.worker_settings import WorkerSettings
 from peercron.execution.attached.processes import AttachedProcesses
+from peercron.system.config.worker_settings import WorkerSettings
 from peercron.worker.injected_dependencies import WorkerDependencies
 from peercron.worker.worker import Worker
 from tests.embedded import in_process_jobs as jobs

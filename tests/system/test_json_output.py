@@ -19,7 +19,7 @@ RAW = {"job logs", "run logs", "run payload", "state get", "completion"}
 INTERACTIVE = {"node", "demo", "job edit"}
 #: Commands that a cluster of one node refuses. `test_stop_and_confirm_down.py` checks their JSON.
 NEED_A_LOST_NODE = {"member confirm-down"}
-#: Commands that need a worker. `tests/cli/test_workers.py` checks their JSON.
+#: Commands that need a worker. `tests/cli/cluster/test_workers.py` checks their JSON.
 NEED_A_WORKER = {"worker show", "worker drain", "worker undrain", "worker remove", "worker confirm-down"}
 #: Commands that print one line of JSON for each item of a stream.
 STREAMS = {"events", "state watch"}

@@ -13,7 +13,7 @@ from urllib.parse import quote
 import pytest
 
 from peercron.execution.host_processes import Process, find_process
-from peercron.host import parent_process
+from peercron.system.host import parent_process
 from tests.execution.conftest import is_dead
 from tests.system.netns import Network, unavailable_reason
 from tests.system.processes import STOP_S, Cluster, Node, cluster_in, entries, wait_for

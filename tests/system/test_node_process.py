@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.net.tls.certificate_authority import Authority
+from tests.machine.net.tls.certificate_authority import Authority
 from tests.system.processes import Cluster, cluster_in, wait_for
 
 #: How many more files the test process may open. Earlier tests may have left some open.

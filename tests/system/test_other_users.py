@@ -10,13 +10,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from peercron.api.credentials import root_credential, run_credential
 from peercron.consensus.transport import Transport
-from peercron.http.interfaces import CLOCK
-from peercron.net import local_users
-from peercron.net.local_users import Sender, sender_of
-from peercron.wire.frames import NONCE_BYTES, Channel, Credentials, secret_key
-from tests.http.conftest import site, start_site  # noqa: F401 - fixtures
+from peercron.daemon.http.interfaces import CLOCK
+from peercron.formats.api.credentials import root_credential, run_credential
+from peercron.formats.wire.frames import NONCE_BYTES, Channel, Credentials, secret_key
+from peercron.system.net import local_users
+from peercron.system.net.local_users import Sender, sender_of
+from tests.daemon.http.conftest import site, start_site  # noqa: F401 - fixtures
 from tests.polling import until
 from tests.reserved_ports import free_port
 

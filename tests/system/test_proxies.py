@@ -16,12 +16,12 @@ import pytest
 import trustme
 
 from peercron import SyncClient
-from peercron.api.credentials import digest_of, fresh_token
+from peercron.formats.api.credentials import digest_of, fresh_token
+from tests.dashboard.browser import CHROMIUM, browser
 from tests.reserved_ports import free_ports
 from tests.system.http_client import HttpClient
 from tests.system.processes import START_S, cluster_in, wait_for
 from tests.system.proxy_servers import NGINX, TINYPROXY, nginx, tinyproxy
-from tests.ui.browser import CHROMIUM, browser
 
 pytestmark = pytest.mark.root
 needs_nginx = pytest.mark.skipif(NGINX is None, reason="no nginx (apt install nginx)")

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from peercron.api.credentials import digest_of, is_token
+from peercron.formats.api.credentials import digest_of, is_token
 from tests.system.processes import Cluster, Node, cluster_in, wait_for
 
 STALE = "/v1/status?consistency=stale"

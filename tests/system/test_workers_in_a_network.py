@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from peercron.jobspec.jobs_toml import to_toml
-from tests.net.tls.certificate_authority import Authority
+from peercron.formats.jobspec.jobs_toml import to_toml
+from tests.machine.net.tls.certificate_authority import Authority
 from tests.system.netns import Network, namespace_command, unavailable_reason
 from tests.system.processes import wait_for
 

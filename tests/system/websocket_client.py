@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from peercron.api.frames import PATH, RequestFrame, Requests, Responses
+from peercron.formats.api.frames import PATH, RequestFrame, Requests, Responses
 from tests.system.http_client import Connection, HttpClient, HttpResponse, Json, decoded, revision_of
 
 _BINARY, _CLOSE, _PING, _PONG = 0x2, 0x8, 0x9, 0xA

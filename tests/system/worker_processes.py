@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import quote
 
-from peercron.api.credentials import digest_of, fresh_token
 from peercron.execution.host_processes import send_signal_to_all
+from peercron.formats.api.credentials import digest_of, fresh_token
 from tests.system.processes import PEERCRON, Cluster, Node, cluster_in, wait_for
 
 

@@ -91,11 +91,11 @@ for row, name in ((ClusterState, "touched"), (Definition, "priority"), (MemberIn
 
 from aiohttp import web  # noqa: E402
 
-from peercron.api.endpoint import Endpoint, NoQuery, NotJson, Reads  # noqa: E402
-from peercron.http.endpoints import serves_response  # noqa: E402
-from peercron.http.request_parameters import fresh_state, node_of  # noqa: E402
-from peercron.http.response import json_response  # noqa: E402
-from peercron.http.routes import status  # noqa: E402
+from peercron.daemon.http.endpoints import serves_response  # noqa: E402
+from peercron.daemon.http.request_parameters import fresh_state, node_of  # noqa: E402
+from peercron.daemon.http.response import json_response  # noqa: E402
+from peercron.daemon.http.routes.monitoring import status  # noqa: E402
+from peercron.formats.api.endpoint import Endpoint, NoQuery, NotJson, Reads  # noqa: E402
 from peercron.node import node as nodes  # noqa: E402
 from peercron.node.injected_dependencies import NodeDependencies  # noqa: E402
 

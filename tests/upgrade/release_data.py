@@ -20,8 +20,8 @@ from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotStore
 from peercron.core.cluster_state import ClusterState
 from peercron.core.queries.runs import entries_of, recent_runs
+from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.node.state_machine import StateMachine
-from peercron.wire.untyped_msgpack import pack, unpack
 from tests.consensus.replica_harness import Timing
 
 FOLDER = Path(__file__).parent / "fixtures"

@@ -20,9 +20,9 @@ from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.members import MemberInfo
 from peercron.core.stored_format import TAGS
 from peercron.errors import TooOld
+from peercron.formats.wire import codec
+from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.node.state_machine import StateMachine
-from peercron.wire import codec
-from peercron.wire.untyped_msgpack import pack, unpack
 from tests.consensus.replica_harness import ReplicaHarness, command, voters
 from tests.core.state_digest import digest
 

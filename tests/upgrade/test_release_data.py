@@ -29,8 +29,8 @@ from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.queries.runs import entries_of
 from peercron.core.reasons import first_code
-from peercron.wire.codec import pack_proposal
-from peercron.wire.snapshot import digest
+from peercron.formats.wire.codec import pack_proposal
+from peercron.formats.wire.snapshot import digest
 from tests.style.project_tools import ROOT
 from tests.upgrade.release_data import RELEASES, Fixture, Member, Reopened, summary_of
 

@@ -15,7 +15,7 @@ import pytest
 
 from peercron import __version__
 from peercron.core.feature_level import LEVEL
-from peercron.host.locked_directory import LockedDirectory
+from peercron.system.host.locked_directory import LockedDirectory
 from tests.system.acknowledged_writes import Writers, value_of
 from tests.system.processes import Cluster, Node, cluster_in, running, wait_for
 from tests.upgrade.release_data import Fixture

@@ -27,7 +27,7 @@ from peercron.core.commands.workers import OpenWorkerSession
 from peercron.core.feature_level import info_in_level, level_of
 from peercron.core.limits import UNCLAIMED_JOB_KEPT_MS
 from peercron.core.model.tokens import Scope
-from peercron.wire.codec import pack_proposal, unpack_proposal
+from peercron.formats.wire.codec import pack_proposal, unpack_proposal
 from tests.core.builders import NOW, info
 from tests.core.cluster_at_limits import BusyCluster
 from tests.core.random_alerts import some_alert_command

@@ -23,9 +23,9 @@ from typing import Any
 from urllib.parse import quote
 
 from peercron import __version__
-from peercron.api.credentials import digest_of
 from peercron.core.feature_level import LEVEL
 from peercron.execution.host_processes import send_signal_to_all
+from peercron.formats.api.credentials import digest_of
 from tests.reserved_ports import free_ports
 from tests.system.processes import PEERCRON, Cluster, Node, entries, running, wait_for
 from tests.upgrade.release_data import Fixture, Reopened, summary_of

@@ -8,7 +8,6 @@ import random
 from dataclasses import replace
 from pathlib import Path
 
-from peercron.config.worker_settings import WorkerSettings
 from peercron.core.command_result import Done
 from peercron.core.commands.members import ExpireSession, StopSession
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, ExtendAttempt
@@ -19,7 +18,8 @@ from peercron.core.reconciler.assignments import Assignment, AttemptTerms
 from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.core.reconciler.lost_after import LostAfterRange
 from peercron.execution.interfaces import AttemptResult
-from peercron.wire import worker_messages as wire
+from peercron.formats.wire import worker_messages as wire
+from peercron.system.config.worker_settings import WorkerSettings
 from peercron.worker.connections import ConnectFailed
 from peercron.worker.injected_dependencies import WorkerDependencies
 from peercron.worker.worker import Worker

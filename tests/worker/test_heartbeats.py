@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from peercron.wire import worker_messages as wire
+from peercron.formats.wire import worker_messages as wire
 from tests.worker.stage import Stage, in_manual_time, now, until
 
 

@@ -17,8 +17,8 @@ from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.members import ExpireSession
 from peercron.core.model.health_checks import Check, FileProbe
 from peercron.core.model.runs import AttemptState
-from peercron.probes.single_probe import Result
-from peercron.wire import worker_messages as wire
+from peercron.execution.probes.single_probe import Result
+from peercron.formats.wire import worker_messages as wire
 from peercron.worker.output_files import REMOVE_EVERY_S
 from tests.manual_time_loop import call_at_once
 from tests.worker.stage import Stage, in_manual_time, until

@@ -1,6 +1,6 @@
 """An ephemeral worker deletes the directories of killed workers, and no others."""
 
-from peercron.host.locked_directory import LockedDirectory
+from peercron.system.host.locked_directory import LockedDirectory
 from peercron.worker.temporary_directory import TemporaryDirectory
 
 

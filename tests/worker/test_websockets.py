@@ -7,11 +7,11 @@ import pytest
 from aiohttp import ClientOSError, web
 
 from peercron.client.errors import NODE_HEADER
-from peercron.config.worker_settings import WorkerSettings
-from peercron.wire.worker_messages import CONNECT_PATH
+from peercron.formats.wire.worker_messages import CONNECT_PATH
+from peercron.system.config.worker_settings import WorkerSettings
 from peercron.worker.connections import ConnectFailed
 from peercron.worker.websockets import WebSocketConnector, _failure
-from tests.net.tls.certificate_authority import Authority
+from tests.machine.net.tls.certificate_authority import Authority
 
 
 @asynccontextmanager

@@ -10,8 +10,8 @@ from peercron.core.commands.members import ExpireSession, StopSession
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted
 from peercron.core.model.policies import Guarantee
 from peercron.errors import ConfigError, DataDirError, Expelled, Refused, TooOld
-from peercron.host.locked_directory import LockedDirectory
-from peercron.wire import worker_messages as wire
+from peercron.formats.wire import worker_messages as wire
+from peercron.system.host.locked_directory import LockedDirectory
 from peercron.worker.connections import ConnectFailed
 from tests.worker.stage import URLS, A, B, C, Stage, in_manual_time, now, until
 

@@ -7,8 +7,8 @@ from typing import Any
 from peercron.alerts.message import Entry, Message
 from peercron.alerts.wording import title_of
 from peercron.core.reasons import words
-from peercron.core.views.json_rows import instant
-from peercron.text.credentials import without_run_tokens
+from peercron.system.text.credentials import without_run_tokens
+from peercron.views.json_rows import instant
 
 
 def body_of(message: Message) -> dict[str, Any]:

@@ -25,9 +25,9 @@ from peercron.apscheduler.triggers.cron import CronTrigger
 from peercron.apscheduler.triggers.date import DateTrigger
 from peercron.apscheduler.triggers.interval import IntervalTrigger
 from peercron.core.schedule.zones import zone_named
-from peercron.crontab.host_timezone import host_timezone, timezone_of_variable
 from peercron.errors import ConfigError
-from peercron.text.json_conversion import JsonValue
+from peercron.system.host.timezone import host_timezone, timezone_of_variable
+from peercron.system.text.json_conversion import JsonValue
 
 TRIGGERS: Final[Mapping[str, type[BaseTrigger]]] = {
     "cron": CronTrigger,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from peercron.cli.completion import named
+from peercron.cli.administration.completion import named
 from peercron.cli.errors import Conflict
 from peercron.cli.future_instants import from_now
 from peercron.cli.options import Options, common, name_and_value, options_of
@@ -16,7 +16,7 @@ from peercron.cli.route_paths import job_path
 from peercron.errors import Refused
 
 if TYPE_CHECKING:
-    from peercron.api.jobs import JobView, Slot, Slots
+    from peercron.formats.api.jobs import JobView, Slot, Slots
 
 
 #: To find the next run of a new job, `job add` looks at no more than this many upcoming slots.

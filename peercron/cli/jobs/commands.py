@@ -12,15 +12,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from peercron.cli.completion import named
+from peercron.cli.administration.completion import named
 from peercron.cli.future_instants import until_option
-from peercron.cli.health_checks import summary_by_node
-from peercron.cli.history.weekly_statistics import history
 from peercron.cli.jobs.add import add
 from peercron.cli.jobs.edit import edit
 from peercron.cli.jobs.explain_and_simulate import explain, simulate
 from peercron.cli.jobs.jobs_toml import apply, export, plan
 from peercron.cli.jobs.revisions import move, revisions, rollback
+from peercron.cli.jobs.runs import print_new_run, run_columns
+from peercron.cli.monitoring.health_checks import summary_by_node
+from peercron.cli.monitoring.history.weekly_statistics import history
 from peercron.cli.options import Options, common, confirm, duration, name_and_value, options_of, yes_option
 from peercron.cli.output import (
     Column,
@@ -35,20 +36,19 @@ from peercron.cli.output import (
 )
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import job_parameters, job_path
-from peercron.cli.runs import print_new_run, run_columns
 from peercron.errors import Refused
-from peercron.text.credentials import without_passwords
+from peercron.system.text.credentials import without_passwords
 from peercron.units import counted
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from peercron.api.endpoint import Endpoint, In
-    from peercron.api.health_checks import HealthList
-    from peercron.api.jobs import JobView, Slot, Slots
-    from peercron.api.overview import UpcomingMinute, UpcomingSlots
-    from peercron.api.runs import RunList
-    from peercron.api.slice_mode import SliceEntry, Slices
+    from peercron.formats.api.endpoint import Endpoint, In
+    from peercron.formats.api.health_checks import HealthList
+    from peercron.formats.api.jobs import JobView, Slot, Slots
+    from peercron.formats.api.overview import UpcomingMinute, UpcomingSlots
+    from peercron.formats.api.runs import RunList
+    from peercron.formats.api.slice_mode import SliceEntry, Slices
 
 
 #: Maps each value of `job list --state` to a function that returns whether a job is in that state.
@@ -259,7 +259,7 @@ def runs(name: str, count: int) -> None:
 @common()
 def logs(name: str, follow: bool) -> None:
     """Print the output of the job's newest run."""
-    from peercron.cli.run_output import follow_job, print_output
+    from peercron.cli.jobs.run_output import follow_job, print_output
 
     options = options_of()
     if follow:
@@ -283,7 +283,7 @@ def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]
     The run gets each --param as PEERCRON_PARAM_<NAME> in its environment. Do not pass secrets: everyone with read
     access can see the parameters.
     """
-    from peercron.api import jobs as api
+    from peercron.formats.api import jobs as api
 
     options = options_of()
     given = dict(name_and_value(text, "--param") for text in params)
@@ -320,7 +320,7 @@ def backfill(name: str, from_: str, to: str, dry_run: bool, force: bool, at_once
     --from and --to select the slots, at most 100. Jobs that depend on this job also run for each slot. A slot has
     succeeded only if they have succeeded too. If the history no longer tells that, the command needs --force.
     """
-    from peercron.api import jobs as api
+    from peercron.formats.api import jobs as api
 
     options = options_of()
     body = api.BackfillBody(from_=from_, to=to, dry_run=dry_run, force=force, at_once=at_once)
@@ -343,7 +343,7 @@ def backfill(name: str, from_: str, to: str, dry_run: bool, force: bool, at_once
 @common()
 def pause(names: tuple[str, ...], for_: float | None, until: str | None, why: str | None) -> None:
     """Pause jobs. Their slots are skipped until the pause ends, and the ledger says why. Active runs continue."""
-    from peercron.api import jobs as api
+    from peercron.formats.api import jobs as api
 
     _change_each(names, api.PAUSE, api.PauseBody(for_, why, until), "paused")
 
@@ -353,8 +353,8 @@ def pause(names: tuple[str, ...], for_: float | None, until: str | None, why: st
 @common()
 def resume(names: tuple[str, ...]) -> None:
     """Resume paused jobs. Each continues at its next slot. Slots that came due during the pause do not run."""
-    from peercron.api import jobs as api
-    from peercron.api.endpoint import NoFields
+    from peercron.formats.api import jobs as api
+    from peercron.formats.api.endpoint import NoFields
 
     _change_each(names, api.RESUME, NoFields(), "resumed")
 
@@ -377,8 +377,8 @@ def failback(name: str) -> None:
     The nodes are ordered as in the job's `nodes` list, if it has one. The job moves with its next run, without waiting
     for `failback_after`.
     """
-    from peercron.api import jobs as api
-    from peercron.api.endpoint import NoFields
+    from peercron.formats.api import jobs as api
+    from peercron.formats.api.endpoint import NoFields
 
     options = options_of()
     row = options.call(api.FAIL_BACK, NoFields(), job_parameters(name))
@@ -392,8 +392,8 @@ def failback(name: str) -> None:
 @common()
 def rm(names: tuple[str, ...], yes: bool) -> None:
     """Delete jobs, and cancel their active runs."""
-    from peercron.api import jobs as api
-    from peercron.api.endpoint import NoQuery
+    from peercron.formats.api import jobs as api
+    from peercron.formats.api.endpoint import NoQuery
 
     options = options_of()
     found: list[JobView] = [options.get(job_path(name)) for name in names]

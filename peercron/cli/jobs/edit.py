@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from peercron.cli.completion import named
+from peercron.cli.administration.completion import named
 from peercron.cli.errors import conflict_advice
 from peercron.cli.jobs.jobs_toml import apply_changes, plan_changes, print_changes
 from peercron.cli.options import Options, common, options_of
@@ -17,8 +17,8 @@ from peercron.cli.route_paths import job_path
 from peercron.errors import ConfigError, PeercronError, Refused
 
 if TYPE_CHECKING:
-    from peercron.api.jobs import JobView
-    from peercron.api.jobs_toml import Change
+    from peercron.formats.api.jobs import JobView
+    from peercron.formats.api.jobs_toml import Change
 
 _EDIT_AGAIN = "`peercron job revisions` shows the other change; edit the job again"
 

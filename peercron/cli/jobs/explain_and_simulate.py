@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from peercron.cli.completion import named
+from peercron.cli.administration.completion import named
 from peercron.cli.errors import FAILED, OK
 from peercron.cli.jobs.jobs_toml import located_problems
 from peercron.cli.options import Options, common, duration, name_and_value, options_of
 from peercron.cli.output import Column, Row, print_line, print_message, print_record, print_rows, short_name
 from peercron.cli.route_paths import job_path
-from peercron.core.views.name_lists import first_names
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.units import counted
+from peercron.views.name_lists import first_names
 
 if TYPE_CHECKING:
-    from peercron.api.jobs import Explanation
+    from peercron.formats.api.jobs import Explanation
 
 
 DAY_MS = 86_400_000
@@ -46,7 +46,7 @@ def explain(name: str, at: str | None) -> None:
     """
     options = options_of()
     if at is not None:
-        from peercron.cli.history.explain_slot import print_slot
+        from peercron.cli.monitoring.history.explain_slot import print_slot
 
         print_slot(options, name, at)
         return
@@ -109,7 +109,7 @@ def simulate(
 
     Simulates the jobs in FILE (jobs.toml), or with --cluster the jobs of the cluster.
     """
-    from peercron.core.views import schedule_simulator
+    from peercron.views import schedule_simulator
 
     if (file is None) is not cluster:
         raise click.UsageError("give either a FILE with jobs or --cluster")
@@ -155,9 +155,9 @@ def _now_ms() -> int:
 
 def _state_of_file(file: str, nodes: tuple[str, ...], calendars: tuple[str, ...], now_ms: int) -> Any:
     """Return the state of a new cluster that has the jobs in this file."""
-    from peercron.core.views.schedule_simulator import simulated_cluster
-    from peercron.jobspec.jobs_toml import open_jobs_file
-    from peercron.jobspec.parse import read_document
+    from peercron.formats.jobspec.jobs_toml import open_jobs_file
+    from peercron.formats.jobspec.parse import read_document
+    from peercron.views.schedule_simulator import simulated_cluster
 
     jobs = open_jobs_file(file)
     with located_problems(jobs, options_of()):
@@ -174,8 +174,8 @@ def _state_of_file(file: str, nodes: tuple[str, ...], calendars: tuple[str, ...]
 
 def _read_calendar(given: str) -> tuple[str, tuple[str, ...]]:
     """Return the name and the rules of a calendar, from NAME=FILE."""
-    from peercron.cli.calendars.commands import print_notes
-    from peercron.cli.calendars.files import read_calendar
+    from peercron.cli.jobs.calendars.commands import print_notes
+    from peercron.cli.jobs.calendars.files import read_calendar
 
     name, path = name_and_value(given, "--calendar", "NAME=FILE")
     try:
@@ -189,8 +189,8 @@ def _read_calendar(given: str) -> tuple[str, tuple[str, ...]]:
 
 def _state_of_cluster(options: Options) -> Any:
     """Return a copy of the cluster's current state."""
-    from peercron.wire.snapshot import SnapshotReader
-    from peercron.wire.snapshot_file import SnapshotFileReader, decompress_chunk
+    from peercron.formats.wire.snapshot import SnapshotReader
+    from peercron.formats.wire.snapshot_file import SnapshotFileReader, decompress_chunk
 
     file_reader, state_reader = SnapshotFileReader(), SnapshotReader()
     for piece in options.connection().stream("/v1/snapshot", params=options.read_params):
@@ -204,7 +204,7 @@ def _state_of_cluster(options: Options) -> Any:
 
 
 def _print_simulation(options: Options, happenings: list[Any]) -> None:
-    from peercron.core.views.json_rows import instant
+    from peercron.views.json_rows import instant
 
     rows = [
         {

@@ -13,12 +13,12 @@ from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import print_line, print_message, print_record, print_rows, short_name
 from peercron.cli.progress import while_waiting
 from peercron.errors import ConfigError, OutcomeUnknown, Unreachable
-from peercron.text.credentials import without_passwords
+from peercron.system.text.credentials import without_passwords
 from peercron.units import counted
 
 if TYPE_CHECKING:
-    from peercron.api.jobs_toml import Applied, Change, Plan
-    from peercron.jobspec.jobs_toml import JobsFile
+    from peercron.formats.api.jobs_toml import Applied, Change, Plan
+    from peercron.formats.jobspec.jobs_toml import JobsFile
 
 #: Even a busy node checks and applies jobs at this rate. A request's timeout grows by 1/JOBS_PER_SECOND s for each job.
 JOBS_PER_SECOND = 200
@@ -42,7 +42,7 @@ def located_problems(file: JobsFile, options: Options) -> Iterator[None]:
     except ConfigError as error:
         if options.output in ("json", "jsonl"):
             raise
-        from peercron.jobspec.problem_locations import located
+        from peercron.formats.jobspec.problem_locations import located
 
         raise located(error, file) from None
 
@@ -64,7 +64,7 @@ def apply_changes(options: Options, document: dict[str, Any], *, prune: bool) ->
 
 
 def _send(options: Options, action: str, document: dict[str, Any], *, prune: bool, again: bool) -> Any:
-    """Send the file without `peercron.api`, whose import would load the schema of jobs and slow every deployment."""
+    """Send the file without importing the API, which would load the schema of jobs and slow every deployment."""
     jobs = document.get("jobs")
     count = len(jobs) if isinstance(jobs, list | dict) else 0
     params = {"prune": 1} if prune else {}
@@ -80,7 +80,7 @@ def _send(options: Options, action: str, document: dict[str, Any], *, prune: boo
 @common()
 def apply(file: str, prune: bool, dry_run: bool) -> None:
     """Create or update all jobs of a file. If one of them is invalid, nothing changes."""
-    from peercron.jobspec.jobs_toml import open_jobs_file
+    from peercron.formats.jobspec.jobs_toml import open_jobs_file
 
     options = options_of()
     jobs = open_jobs_file(file)
@@ -105,7 +105,7 @@ def apply(file: str, prune: bool, dry_run: bool) -> None:
 @common()
 def plan(file: str, prune: bool, detailed_exitcode: bool) -> int:
     """Show what `apply` would change. Changes nothing."""
-    from peercron.jobspec.jobs_toml import open_jobs_file
+    from peercron.formats.jobspec.jobs_toml import open_jobs_file
 
     options = options_of()
     jobs = open_jobs_file(file)
@@ -147,7 +147,7 @@ def _print_schedule(change: Change) -> None:
 
 def _value_text(value: object) -> str:
     """Format a value in the syntax of jobs.toml, except that a string gets no quotes and None becomes a dash."""
-    from peercron.jobspec.jobs_toml import value_to_toml
+    from peercron.formats.jobspec.jobs_toml import value_to_toml
 
     return "–" if value is None else value if isinstance(value, str) else value_to_toml(value)
 

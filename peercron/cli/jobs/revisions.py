@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from peercron.cli.completion import named
+from peercron.cli.administration.completion import named
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
 from peercron.cli.output import (
     Column,
@@ -21,10 +21,16 @@ from peercron.cli.output import (
     uses_colors,
 )
 from peercron.cli.route_paths import job_parameters, job_path
-from peercron.text.control_characters import printable
+from peercron.system.text.control_characters import printable
 
 if TYPE_CHECKING:
-    from peercron.api.revisions import Comparison, RevisionList, RevisionView, RevisionWithDefinition, RolledBack
+    from peercron.formats.api.revisions import (
+        Comparison,
+        RevisionList,
+        RevisionView,
+        RevisionWithDefinition,
+        RolledBack,
+    )
 
 _COLORS: Final = {"-": "red", "+": "green"}
 
@@ -97,8 +103,8 @@ def rollback(name: str, number: int | None, dry_run: bool, yes: bool) -> None:
     Without REVISION, restore the one before the current one. The job gets a new revision, and keeps its name, its owner
     and its pause. If somebody changes the job while you read the diff, nothing is restored.
     """
-    from peercron.api import revisions as api
     from peercron.client.request_encoding import revision_header
+    from peercron.formats.api import revisions as api
 
     options, path = options_of(), job_parameters(name)
     row: RolledBack = options.call(api.ROLL_BACK, api.RollbackBody(number, dry_run=True), path)

@@ -19,7 +19,7 @@ from peercron.contrib.apscheduler.slots import Slot, next_slot, to_ms
 from peercron.errors import ConfigError, PeercronError, Refused
 
 if TYPE_CHECKING:
-    from peercron.api.application_jobs import Claimed
+    from peercron.formats.api.application_jobs import Claimed
 
 #: The runs of a process are lost if it has not renewed its session for TTL_S.
 TTL_S, RENEW_S = 15.0, 3.0

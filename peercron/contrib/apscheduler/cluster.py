@@ -12,7 +12,7 @@ from peercron.contrib.apscheduler.slots import to_ms
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX
 
 if TYPE_CHECKING:
-    from peercron.api.application_jobs import ApplicationJob, Changes
+    from peercron.formats.api.application_jobs import ApplicationJob, Changes
 
 #: The owner of the jobs of `peercron.apscheduler`.
 OLD_OWNER: Final = "apscheduler"

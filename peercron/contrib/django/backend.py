@@ -22,7 +22,7 @@ from peercron.jobs.interfaces import Options
 from peercron.jobs.keys import JobKeys
 
 if TYPE_CHECKING:
-    from peercron.api.queues import CallView
+    from peercron.formats.api.queues import CallView
 
 #: The id of a result: a checksum of its queue, a random part, and the id of its item. The random part keeps the id from
 #: being guessed, and from meaning another task in a cluster that was founded anew.

@@ -13,7 +13,7 @@ from django.utils.module_loading import import_string
 from peercron.contrib.django.framework import InvalidTask, base
 
 if TYPE_CHECKING:
-    from peercron.api.queues import CallView
+    from peercron.formats.api.queues import CallView
 
 _STATUSES: Final = {"queued": "READY", "running": "RUNNING", "succeeded": "SUCCESSFUL", "failed": "FAILED"}
 #: The exception class of a task that has failed without an exception, for example by a timeout.

@@ -18,7 +18,7 @@ from peercron.client.node_directory import NodeRecord
 from peercron.embedded.in_process_jobs import ApplicationJobs
 from peercron.errors import ConfigError, Problem
 from peercron.execution.attached.processes import AttachedProcesses
-from peercron.host.systems import system_name
+from peercron.system.host.systems import system_name
 
 #: Pause between two tries for the lock.
 POLL_S: Final = 0.2

@@ -8,18 +8,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from peercron.config.settings import Settings
-from peercron.config.timeouts import Timers
 from peercron.consensus.file_operations import Disk
 from peercron.consensus.transport import Listener, PeerAdmission
 from peercron.core.model.health_checks import Probe
 from peercron.embedded.development.executor import InProcessExecutor
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import ExecutionConfig, Executor
+from peercron.execution.probes.schedule import ProberProtocol
+from peercron.execution.probes.single_probe import Result
 from peercron.node.data_dir import DataDir, Identity
 from peercron.node.injected_dependencies import Network, NodeDependencies, OnFinished, OnStarted
-from peercron.probes.schedule import ProberProtocol
-from peercron.probes.single_probe import Result
+from peercron.system.config.settings import Settings
+from peercron.system.config.timeouts import Timers
 
 _DAY_MS: Final = 86_400_000
 #: No other member could take a run over. So the session outlasts a breakpoint, and the sleep of a laptop.

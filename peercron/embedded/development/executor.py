@@ -18,11 +18,11 @@ from peercron.execution.attached.failures import FailureReports
 from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses, Message
 from peercron.execution.constants import OUTPUT_FILES_MAX, OUTPUT_PRUNE_EVERY
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule
-from peercron.execution.output_retention import prune
+from peercron.execution.outputs.retention import prune
 from peercron.execution.process_attempts import file_stem
-from peercron.host.file_status import is_file
-from peercron.jobspec.schema import JOB_KEYS
-from peercron.text.decoding import without_surrogates
+from peercron.formats.jobspec.schema import JOB_KEYS
+from peercron.system.host.file_status import is_file
+from peercron.system.text.decoding import without_surrogates
 
 ONLY_PYTHON: Final = "the scheduler for development runs only Python jobs; this job needs a node on Linux"
 

@@ -12,20 +12,20 @@ from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Final
 
-from peercron.background.tasks import BackgroundTasks
 from peercron.client.development_directory import SCRATCH, SERVING, try_lock, write_record
 from peercron.client.node_directory import DEVELOPMENT, NodeRecord
 from peercron.clock import SystemClock
+from peercron.daemon.background.tasks import BackgroundTasks
+from peercron.daemon.http.loopback_server import serving
 from peercron.embedded.development.dependencies import DevelopmentDependencies, DevelopmentSettings
 from peercron.execution.attached.processes import AttachedProcesses
-from peercron.http.loopback_server import serving
 from peercron.node.api import NodeApi
 from peercron.node.node import Node, log_failure
-from peercron.telemetry.logging_setup import RepeatFilter, TextFormatter
+from peercron.system.telemetry.logging_setup import RepeatFilter, TextFormatter
 
 NAME: Final = "development"
 #: The packages of a node. Their log lines are events with fields, which an application's handlers would not show.
-_PACKAGES: Final = ("alerts", "background", "consensus", "execution", "history", "http", "node", "reconciler")
+_PACKAGES: Final = ("alerts", "consensus", "daemon", "execution", "node")
 
 log = logging.getLogger("peercron.development")
 

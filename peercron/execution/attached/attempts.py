@@ -21,10 +21,10 @@ from peercron.core.names import RESULTS_MISSING
 from peercron.execution import lease, reasons
 from peercron.execution.attached import records
 from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses, Message
-from peercron.execution.class_work import work_of
 from peercron.execution.constants import ATTACH_WAIT_S, REASON_CHARS_MAX, WAIT_S_MAX
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig
-from peercron.execution.output import read_end, text_tail
+from peercron.execution.job_classes.work import work_of
+from peercron.execution.outputs.output import read_end, text_tail
 from peercron.execution.process_attempts import KNOWN_AFTER_ADOPTION, file_stem, launch_message
 
 #: How often the node checks the record of an attempt whose process has no connection.

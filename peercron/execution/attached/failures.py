@@ -11,7 +11,7 @@ from typing import Final
 from peercron.core.model.runs import AttemptState
 from peercron.execution.attached.processes import AttachedProcesses, Message
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
-from peercron.execution.output import read_end
+from peercron.execution.outputs.output import read_end
 
 #: While no process is attached, this many failures wait for the next one. Older ones remain only in the history.
 WAITING_MAX: Final = 100

@@ -10,10 +10,10 @@ from typing import Final
 
 from peercron.execution.attached.declarations import Declaration
 from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses, Message
-from peercron.execution.class_process_pool import ClassProcessPool, Interpreter, import_environment
 from peercron.execution.constants import IMPORT_S_MAX
 from peercron.execution.interfaces import ExecutionConfig, ImportedModule
-from peercron.jobspec.schema import JOB_KEYS
+from peercron.execution.job_classes.process_pool import ClassProcessPool, Interpreter, import_environment
+from peercron.formats.jobspec.schema import JOB_KEYS
 
 #: With this socket, the application reports its state to systemd. A job must not report for it.
 _NOTIFY_VARIABLE: Final = "NOTIFY_SOCKET"

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
 from peercron.execution.containers.engine import CLIENT_VARIABLES, PROXY_VARIABLES
-from peercron.execution.guardian_protocol import Launch
+from peercron.execution.guardian.protocol import Launch
 
 #: The engines read `--env-file` by lines of less than 64 KiB.
 ENV_LINE_BYTES_MAX: Final = 60 * 1024

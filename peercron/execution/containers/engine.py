@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.execution import linux
 from peercron.execution.constants import ENGINE_ANSWER_BYTES_MAX, ENGINE_ERROR_CHARS_MAX
-from peercron.execution.guardian_protocol import Launch
+from peercron.execution.guardian.protocol import Launch
 from peercron.execution.lease import now
 
 if TYPE_CHECKING:

@@ -34,9 +34,9 @@ from peercron.execution.containers.engine import (
     container_name,
     error_in,
 )
-from peercron.execution.guardian_protocol import Launch
+from peercron.execution.guardian.protocol import Launch
 from peercron.execution.lease import now
-from peercron.text.masking import Mask
+from peercron.system.text.masking import Mask
 
 if TYPE_CHECKING:
     import subprocess

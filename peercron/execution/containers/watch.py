@@ -15,8 +15,8 @@ from peercron.execution.constants import RUNNER_END_S_MAX
 from peercron.execution.containers import removal
 from peercron.execution.containers.engine import container_name, find_engine, programs_for
 from peercron.execution.containers.runner import KILL_SIGNAL, PROCESS_NAME, Report, Runner
-from peercron.execution.guardian_protocol import Launch
-from peercron.text.masking import Mask
+from peercron.execution.guardian.protocol import Launch
+from peercron.system.text.masking import Mask
 
 
 class ContainerWatch:

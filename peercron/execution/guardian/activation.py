@@ -15,7 +15,7 @@ import sys
 from typing import Any, Final
 
 from peercron.execution.constants import GUARDIAN_START_S, LINE_BYTES_MAX
-from peercron.execution.guardian_protocol import encode
+from peercron.execution.guardian.protocol import encode
 
 CONNECTION: Final = 3
 #: The socket to the node, the guardian's lock, and the credentials.

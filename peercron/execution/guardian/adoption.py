@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator
 
 from peercron.execution.constants import RESULT_WAIT_S, RESULTS_KEPT_MAX
 from peercron.execution.guardian.attempt import LOST, Attempt
-from peercron.execution.guardian_folders import SOCKET_NAME, socket_address
-from peercron.execution.guardian_protocol import Ended, Holds
+from peercron.execution.guardian.folders import SOCKET_NAME, socket_address
+from peercron.execution.guardian.protocol import Ended, Holds
 
 
 class KeptResults:

@@ -12,7 +12,7 @@ from peercron.clock import SystemClock
 from peercron.core.names import RESULTS_MISSING
 from peercron.execution import reasons
 from peercron.execution.constants import CONTAINER_END_S_MAX, REASON_CHARS_MAX
-from peercron.execution.guardian_protocol import Ended, Holds, Launch
+from peercron.execution.guardian.protocol import Ended, Holds, Launch
 from peercron.execution.lease import Deadlines, attempt_deadlines, from_monotonic
 from peercron.execution.termination import KillBackoff
 

@@ -6,7 +6,7 @@ from peercron.execution import reasons
 from peercron.execution.containers.removal import Remover, keep_trying, record_path
 from peercron.execution.containers.watch import not_removed
 from peercron.execution.guardian.attempt import Attempt, result_without_report
-from peercron.execution.guardian_protocol import Ended
+from peercron.execution.guardian.protocol import Ended
 
 
 class Removals:

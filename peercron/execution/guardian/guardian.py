@@ -23,7 +23,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from peercron.execution import guardian_protocol, reasons
+from peercron.execution import reasons
 from peercron.execution.constants import (
     BACKGROUND_MAX,
     MESSAGES_PER_TURN_MAX,
@@ -34,6 +34,7 @@ from peercron.execution.constants import (
 )
 from peercron.execution.containers.runner import KILL_SIGNAL, signal_runner
 from peercron.execution.guardian import attempt as results
+from peercron.execution.guardian import protocol as guardian_protocol
 from peercron.execution.guardian.adoption import AdoptionSocket, KeptResults
 from peercron.execution.guardian.attempt import (
     CANCELLED,
@@ -47,8 +48,8 @@ from peercron.execution.guardian.attempt import (
 from peercron.execution.guardian.containers import Removals
 from peercron.execution.guardian.orphans import Orphans
 from peercron.execution.guardian.process_limit import ProcessLimit
+from peercron.execution.guardian.protocol import Launch
 from peercron.execution.guardian.shepherds import ShepherdProcess, Shepherds, send_attempt
-from peercron.execution.guardian_protocol import Launch
 from peercron.execution.host_processes import (
     child_exit_pipe,
     descendants_in,

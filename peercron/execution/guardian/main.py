@@ -11,14 +11,15 @@ import socket
 import sys
 import traceback
 
-from peercron.execution import cgroups, death_signal, guardian_protocol, linux
+from peercron.execution import cgroups, death_signal, linux
 from peercron.execution.attempt_records import boot_id, write_lock_holder
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
 from peercron.execution.flow_result_files import remove_left_files
+from peercron.execution.guardian import protocol as guardian_protocol
 from peercron.execution.guardian.guardian import Guardian
 from peercron.execution.lease import Lease
 from peercron.execution.shepherd.guardian_context import GuardianContext
-from peercron.host.references import NODE_CREDENTIALS
+from peercron.system.host.references import NODE_CREDENTIALS
 
 
 def main(data_dir: str, node: int, lock: int, open_files: int, options: str = "{}") -> None:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from peercron.execution.constants import ASSIGNMENT_BYTES_MAX, IDLE_SHEPHERD_S, IDLE_SHEPHERDS_MAX
 from peercron.execution.death_signal import DeathSignal
-from peercron.execution.guardian_protocol import Launch
+from peercron.execution.guardian.protocol import Launch
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.main import run_shepherd
 

@@ -8,8 +8,8 @@ import sys
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from peercron.host.references import SECRET_BYTES_MAX, Unresolved
-from peercron.text.decoding import TextError, decode_text, with_newlines
+from peercron.system.host.references import SECRET_BYTES_MAX, Unresolved
+from peercron.system.text.decoding import TextError, decode_text, with_newlines
 
 if TYPE_CHECKING:
     from dotenv.parser import Binding

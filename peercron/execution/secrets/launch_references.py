@@ -7,7 +7,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from peercron.core.model.task_kinds import EnvEntry, Reference
-from peercron.execution.guardian_protocol import EnvFile, Launch
+from peercron.execution.guardian.protocol import EnvFile, Launch
 
 
 def add_references(launch: Launch, env: tuple[EnvEntry, ...], env_file: Reference | None) -> None:

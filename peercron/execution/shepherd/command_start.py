@@ -18,11 +18,11 @@ from peercron.execution.attempt_records import MARK_VARIABLE
 from peercron.execution.constants import REASON_CHARS_MAX
 from peercron.execution.containers.watch import ContainerWatch
 from peercron.execution.cpu_time_slice import DEFAULT_NS, set_time_slice
-from peercron.execution.guardian_protocol import Launch
+from peercron.execution.guardian.protocol import Launch
 from peercron.execution.shepherd.environment import base_environment, inherited_variables, resolve
 from peercron.execution.shepherd.guardian_context import GuardianContext
-from peercron.host.exec_errors import explain_exec_error, explain_shell_failure
-from peercron.host.references import Unresolved
+from peercron.system.host.exec_errors import explain_exec_error, explain_shell_failure
+from peercron.system.host.references import Unresolved
 
 #: Exit codes that mean that the command did not start. A shell uses the same ones.
 NOT_FOUND = 127

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from peercron.execution.guardian_protocol import EnvFile, Launch
+from peercron.execution.guardian.protocol import EnvFile, Launch
 from peercron.execution.secrets.env_file import parse_env_file, secrets_among
-from peercron.host.references import read_bytes, read_secret
-from peercron.text.masking import NO_MASK, Mask
+from peercron.system.host.references import read_bytes, read_secret
+from peercron.system.text.masking import NO_MASK, Mask
 
 if TYPE_CHECKING:
     import pwd

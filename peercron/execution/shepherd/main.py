@@ -14,10 +14,10 @@ from peercron.execution import host_processes, linux
 from peercron.execution.attempt_records import identity_of
 from peercron.execution.constants import ASSIGNMENT_BYTES_MAX
 from peercron.execution.death_signal import DeathSignal
-from peercron.execution.guardian_protocol import Launch
+from peercron.execution.guardian.protocol import Launch
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.shepherd import Shepherd, ShepherdContext
-from peercron.host.open_files_limit import set_soft_limit
+from peercron.system.host.open_files_limit import set_soft_limit
 
 
 def run_shepherd(

@@ -30,10 +30,10 @@ from peercron.execution.constants import (
 from peercron.execution.containers.watch import ContainerWatch
 from peercron.execution.death_signal import DeathSignal
 from peercron.execution.flow_result_files import StepResult
-from peercron.execution.guardian_protocol import Launch, decode
+from peercron.execution.guardian.protocol import Launch, decode
 from peercron.execution.ipc_socket import LineSocket
 from peercron.execution.lease import attempt_deadlines, now
-from peercron.execution.output import Output
+from peercron.execution.outputs.output import Output
 from peercron.execution.shepherd.command_start import NOT_STARTED, ChildPipes, explain_exit, run_command
 from peercron.execution.shepherd.environment import read_references, resolve
 from peercron.execution.shepherd.guardian_context import GuardianContext
@@ -42,9 +42,9 @@ from peercron.execution.shepherd.resource_usage import Usage, cpu_ms_of
 from peercron.execution.shepherd.spawn import CannotSpawn, can_spawn, spawn_command
 from peercron.execution.shepherd.wait_for_background import stay_with_background
 from peercron.execution.termination import Termination
-from peercron.host.references import Unresolved
-from peercron.text.exception_json import exception_json
-from peercron.text.masking import NO_MASK
+from peercron.system.host.references import Unresolved
+from peercron.system.text.exception_json import exception_json
+from peercron.system.text.masking import NO_MASK
 
 #: When an attempt ends, the shepherd drains the output pipe. It stops after about this many bytes, because a background
 #: process could keep writing for ever. By default, a pipe on Linux cannot hold more than this.

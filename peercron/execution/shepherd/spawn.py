@@ -14,7 +14,7 @@ from functools import cache
 from peercron.execution import linux
 from peercron.execution.cpu_time_slice import DEFAULT_NS, SHORT_NS, set_time_slice
 from peercron.execution.death_signal import DeathSignal
-from peercron.execution.guardian_protocol import Launch
+from peercron.execution.guardian.protocol import Launch
 from peercron.execution.posix_spawn import Spawner
 from peercron.execution.shepherd.command_start import IGNORED_SIGNALS, change_directory, command_environment, program_of
 

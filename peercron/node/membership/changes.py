@@ -14,8 +14,8 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import ADDRESS_LENGTH_MAX
 from peercron.core.model.members import VOTING, Configuration, Role, Seat
 from peercron.errors import NoLeader, Refused
-from peercron.net.address import NAME_PATTERN, default_name, is_unspecified, join_address, split_address
 from peercron.node.leader_requests import LeaderRequests
+from peercron.system.net.address import NAME_PATTERN, default_name, is_unspecified, join_address, split_address
 from peercron.units import counted
 
 log = logging.getLogger(__name__)

@@ -12,21 +12,21 @@ from contextlib import closing
 from dataclasses import replace
 from typing import Any, Final
 
-from peercron.config.settings import Settings
 from peercron.consensus.transport import DIAL_TIMEOUT_S, UNPROVEN_MAX
 from peercron.core.limits import MEMBERS_MAX
 from peercron.errors import ConfigError, PeerRejected, Problem
-from peercron.net.acceptor import Acceptor
-from peercron.net.address import join_address, split_address
-from peercron.net.tls.certificates import NodeCertificates
-from peercron.net.tls.handshake_errors import reason_of
+from peercron.formats.wire.frames import NONCE_BYTES, Channel, Credentials, secret_key
+from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.bootstrap import Answer, Bootstrap, Found, Join, Member, Waiting
 from peercron.node.membership.non_member_requests import ask_member, read
 from peercron.node.membership.rejoin import CLUSTER_SEEN, delete_log
 from peercron.node.open_data_dir import never_took_part
-from peercron.wire.frames import NONCE_BYTES, Channel, Credentials, secret_key
-from peercron.wire.untyped_msgpack import pack, unpack
+from peercron.system.config.settings import Settings
+from peercron.system.net.acceptor import Acceptor
+from peercron.system.net.address import join_address, split_address
+from peercron.system.net.tls.certificates import NodeCertificates
+from peercron.system.net.tls.handshake_errors import reason_of
 
 log = logging.getLogger(__name__)
 

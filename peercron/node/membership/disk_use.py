@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from peercron.api.members import MemberView
 from peercron.consensus.driver import Driver
+from peercron.formats.api.members import MemberView
 
 #: The type of the messages.
 MAIL: Final = "disk"

@@ -9,14 +9,14 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from peercron.config.settings import Settings
 from peercron.errors import ConfigError, DataDirError, PeerRejected, Problem, Refused
-from peercron.net.address import split_address
-from peercron.net.tls.certificates import NodeCertificates
-from peercron.net.tls.handshake_errors import reason_of
+from peercron.formats.wire.frames import Credentials, secret_key
 from peercron.node.data_dir import DataDir, Identity, cluster_name
 from peercron.node.membership.non_member_requests import ask_member
-from peercron.wire.frames import Credentials, secret_key
+from peercron.system.config.settings import Settings
+from peercron.system.net.address import split_address
+from peercron.system.net.tls.certificates import NodeCertificates
+from peercron.system.net.tls.handshake_errors import reason_of
 
 log = logging.getLogger(__name__)
 

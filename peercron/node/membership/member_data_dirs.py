@@ -17,8 +17,8 @@ from peercron.consensus.log_entry import BATCH, CONFIGURATION, Entry
 from peercron.core.commands.members import OpenSession
 from peercron.core.stored_format import TAGS
 from peercron.errors import TooOld
-from peercron.wire.codec import UnknownRow, unpack_proposal
-from peercron.wire.untyped_msgpack import unpack
+from peercron.formats.wire.codec import UnknownRow, unpack_proposal
+from peercron.formats.wire.untyped_msgpack import unpack
 
 #: Every command that opens a session contains these bytes, so log entries without them need not be decoded.
 _MARK = TAGS[OpenSession].encode()

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Final
 
 from peercron.clock import Clock
-from peercron.config.settings import Settings
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
 from peercron.node.data_dir import Identity
@@ -16,6 +15,7 @@ from peercron.node.membership.dead_removal import DeadMemberRemoval
 from peercron.node.membership.last_seen import LastSeen
 from peercron.node.membership.member_data_dirs import incarnations
 from peercron.node.membership.own_membership import OwnMembership
+from peercron.system.config.settings import Settings
 
 #: How long the leader waits for the removal of a dead member before it tries again.
 REMOVE_S: Final = 5.0

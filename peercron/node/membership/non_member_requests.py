@@ -10,11 +10,11 @@ from typing import Any, Final
 from peercron.consensus.tcp_connect import connect
 from peercron.consensus.transport import DIAL_TIMEOUT_S
 from peercron.errors import PeerRejected
-from peercron.net.address import split_address
-from peercron.net.tls.certificates import NodeCertificates
-from peercron.net.tls.handshake_errors import tls_errors
-from peercron.wire.frames import NONCE_BYTES, OTHER_SECRET, Channel, Credentials
-from peercron.wire.untyped_msgpack import pack, unpack
+from peercron.formats.wire.frames import NONCE_BYTES, OTHER_SECRET, Channel, Credentials
+from peercron.formats.wire.untyped_msgpack import pack, unpack
+from peercron.system.net.address import split_address
+from peercron.system.net.tls.certificates import NodeCertificates
+from peercron.system.net.tls.handshake_errors import tls_errors
 
 READ_BYTES: Final = 65_536
 

@@ -8,16 +8,16 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict
 from typing import Any, Final, Protocol
 
-from peercron.config.settings import Settings
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Role, Seat
 from peercron.errors import ProposalError, Refused
-from peercron.net.address import split_address
+from peercron.formats.wire.frames import Claim
 from peercron.node.data_dir import Identity, cluster_name, is_of_copy
 from peercron.node.leader_requests import LeaderRequests
 from peercron.node.membership.bootstrap import Member
-from peercron.wire.frames import Claim
+from peercron.system.config.settings import Settings
+from peercron.system.net.address import split_address
 
 log = logging.getLogger(__name__)
 

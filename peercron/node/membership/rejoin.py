@@ -6,10 +6,10 @@ import logging
 from dataclasses import replace
 from typing import Final
 
-from peercron.config.settings import Settings
 from peercron.errors import DataDirError
 from peercron.node.data_dir import DataDir
 from peercron.node.injected_dependencies import NodeDependencies
+from peercron.system.config.settings import Settings
 
 log = logging.getLogger(__name__)
 

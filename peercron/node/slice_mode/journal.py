@@ -28,8 +28,8 @@ from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.reasons import code_of, coded
 from peercron.core.reconciler.slice_mode import SlicePlan
-from peercron.execution.output import shorten_tail
-from peercron.wire.slice_mode_journal import (
+from peercron.execution.outputs.output import shorten_tail
+from peercron.formats.wire.slice_mode_journal import (
     PlanRecord,
     Record,
     SlotEndRecord,

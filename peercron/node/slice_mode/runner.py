@@ -12,7 +12,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from peercron.api.slice_mode import SliceJob
 from peercron.clock import Clock
 from peercron.core.limits import GAP_SLOTS_MAX, SLICE_SLOTS_SEARCHED_MAX
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
@@ -24,6 +23,7 @@ from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, stands_f
 from peercron.core.schedule.slots import ScheduleError
 from peercron.core.timer_queue import TimerQueue
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, Executor, Until
+from peercron.formats.api.slice_mode import SliceJob
 from peercron.node.proposals import Submit
 from peercron.node.slice_mode.journal import SliceJournal
 from peercron.node.slice_mode.json_view import job_view

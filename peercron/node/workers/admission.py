@@ -9,8 +9,6 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
-from peercron.api.credentials import digest_of
-from peercron.config.settings import Settings
 from peercron.core.apply.workers.sessions import refusal_to_open
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
@@ -19,11 +17,13 @@ from peercron.core.feature_level import SINCE
 from peercron.core.model.tokens import Scope
 from peercron.core.model.workers import Worker
 from peercron.core.reasons import shortened, words
-from peercron.core.views.json_rows import instant
 from peercron.errors import NoLeader
+from peercron.formats.api.credentials import digest_of
+from peercron.formats.wire import worker_messages as codes
+from peercron.formats.wire.worker_messages import Expired, Hello, Rejected
 from peercron.node.workers.connections import Origin
-from peercron.wire import worker_messages as codes
-from peercron.wire.worker_messages import Expired, Hello, Rejected
+from peercron.system.config.settings import Settings
+from peercron.views.json_rows import instant
 
 REASON_CHARS_MAX: Final = 1_000
 NEW_TOKEN: Final = "create one with `peercron token create NAME --scope worker --group GROUP`, and give --token-file"

@@ -8,9 +8,9 @@ from peercron.core.placement.eligibility import may_run
 from peercron.core.queries.health_checks import is_probed_by_members
 from peercron.core.queries.jobs_by_topic import CHECKED
 from peercron.execution.secrets.check_output import has_references
+from peercron.formats.wire.worker_messages import Checks, WorkerCheck
 from peercron.node.state_machine import StateMachine
 from peercron.node.workers.connections import ServedWorker
-from peercron.wire.worker_messages import Checks, WorkerCheck
 
 
 class CheckLists:

@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from peercron.wire.worker_messages import Answer, Assigned, Expired, FromVoter, Rejected, WorkerCheck, pack
+from peercron.formats.wire.worker_messages import Answer, Assigned, Expired, FromVoter, Rejected, WorkerCheck, pack
 
 
 class WorkerConnection(Protocol):

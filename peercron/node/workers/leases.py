@@ -11,7 +11,6 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from peercron.clock import Clock
-from peercron.config.timeouts import WORKER_LEASE_MS_LONGEST, Timers
 from peercron.consensus.driver import Driver
 from peercron.consensus.member_leases import Session, SessionAttempt, SessionLeases
 from peercron.core.commands.members import ExpireSession
@@ -21,6 +20,7 @@ from peercron.node.attempt_expiry import AttemptExpiry
 from peercron.node.proposals import Submit
 from peercron.node.state_machine import StateMachine
 from peercron.node.workers.background_tasks import Tasks
+from peercron.system.config.timeouts import WORKER_LEASE_MS_LONGEST, Timers
 
 log = logging.getLogger(__name__)
 

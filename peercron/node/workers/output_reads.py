@@ -6,8 +6,8 @@ import asyncio
 from typing import Final
 
 from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX
+from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, OutputPiece, ReadOutput
 from peercron.node.workers.connections import ServedWorker
-from peercron.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, OutputPiece, ReadOutput
 
 #: Time limit for one piece, including the wait for its turn.
 READ_S: Final = 3.0

@@ -14,11 +14,11 @@ from peercron.core.model.runs import LIVE_ATTEMPT_STATES
 from peercron.core.queries.counted_shards import is_shard_output_copied
 from peercron.core.queries.run_finder import RunFinder
 from peercron.core.queries.runs import find_entry
-from peercron.execution.output_copies import COPY_BYTES_MAX
+from peercron.execution.outputs.copies import COPY_BYTES_MAX
+from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Answer, UploadOutput
 from peercron.node.state_machine import StateMachine
 from peercron.node.workers.background_tasks import Tasks
 from peercron.node.workers.connections import ServedWorker
-from peercron.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Answer, UploadOutput
 
 log = logging.getLogger(__name__)
 

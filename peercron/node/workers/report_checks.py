@@ -35,7 +35,7 @@ from peercron.core.queries.health_checks import is_probed_by_members
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.runs import find_run
 from peercron.execution.flow_result_files import encode_result, parse_result
-from peercron.wire.worker_messages import Reported
+from peercron.formats.wire.worker_messages import Reported
 
 #: The largest exit code, processor time and memory. Sums of them still fit into the integers of the log and of SQLite.
 EXIT_CODE_MAX: Final = 1 << 31

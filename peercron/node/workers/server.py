@@ -8,15 +8,28 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from peercron.api.credentials import run_credential
 from peercron.clock import Clock
-from peercron.config.settings import Settings
 from peercron.consensus.driver import Driver
 from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands import Command
 from peercron.core.commands.workers import OpenWorkerSession
 from peercron.core.model.members import Role
 from peercron.core.model.workers import Worker
+from peercron.formats.api.credentials import run_credential
+from peercron.formats.wire.worker_messages import (
+    REPORTS_IN_FLIGHT_MAX,
+    Answer,
+    Expired,
+    Heartbeat,
+    Hello,
+    MalformedMessage,
+    OutputPiece,
+    Rejected,
+    Report,
+    UploadOutput,
+    pack,
+    unpack_from_worker,
+)
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.data_dir import Identity
 from peercron.node.proposals import Proposals
@@ -33,20 +46,7 @@ from peercron.node.workers.output_reads import OutputReads
 from peercron.node.workers.output_uploads import OutputUploads
 from peercron.node.workers.report_checks import check_report
 from peercron.node.workers.updates import Updates
-from peercron.wire.worker_messages import (
-    REPORTS_IN_FLIGHT_MAX,
-    Answer,
-    Expired,
-    Heartbeat,
-    Hello,
-    MalformedMessage,
-    OutputPiece,
-    Rejected,
-    Report,
-    UploadOutput,
-    pack,
-    unpack_from_worker,
-)
+from peercron.system.config.settings import Settings
 
 log = logging.getLogger(__name__)
 
@@ -64,7 +64,7 @@ BURST_BYTES, BURST_MESSAGE_BYTES, BURST_S = 128 << 10, 4 << 10, 0.02
 
 
 class WorkerServer:
-    """The voter's side of the protocol in `wire/worker_messages.py`.
+    """The voter's side of the protocol in `formats/wire/worker_messages.py`.
 
     To serve a further message of workers, put its handler into `handlers`. To send one whenever a worker is welcomed or
     its rows change, add a function to `updates.hooks`; `updates.request` calls it again. `served` finds the connection

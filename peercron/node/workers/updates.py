@@ -12,12 +12,12 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.queries.counted_shards import is_one_of_many
 from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.reconciler.spec_builder import build_spec
+from peercron.formats.wire.worker_messages import Assigned, Expired, Rejected, Spec, Welcome, assigned_to, pack
 from peercron.node.cooperative_iteration import TIME_SLICE_S
 from peercron.node.state_machine import StateMachine
 from peercron.node.workers.admission import WAS_REMOVED, unavailable
 from peercron.node.workers.background_tasks import Tasks
 from peercron.node.workers.connections import ServedWorker
-from peercron.wire.worker_messages import Assigned, Expired, Rejected, Spec, Welcome, assigned_to, pack
 
 log = logging.getLogger(__name__)
 

@@ -274,7 +274,7 @@ def test_follow_prints_the_output_and_passes_on_the_exit_code(shell: Shell) -> N
     [("succeeded", 0, 0), ("failed", 3, 3), ("failed", 200, 125), ("failed", None, 1), ("timed_out", None, 1)],
 )
 def test_the_exit_code_of_a_followed_run_shows_how_it_ended(state: str, code: int | None, status: int) -> None:
-    from peercron.cli.run_output import run_exit_code
+    from peercron.cli.jobs.run_output import run_exit_code
 
     assert run_exit_code({"state": state, "attempts": [{"exit_code": code}]}) == status
 
@@ -455,7 +455,7 @@ def test_logs_follow_one_run_after_another(shell: Shell, monkeypatch: pytest.Mon
             raise KeyboardInterrupt
         shell.node_does(shell.node.do(RunJob("default/a")))
 
-    monkeypatch.setattr("peercron.cli.run_output._print_until_ended", print_until_ended)
+    monkeypatch.setattr("peercron.cli.jobs.run_output._print_until_ended", print_until_ended)
     shell.ok("job", "add", "a", "--shell", "true", "--overlap", "allow")
     shell.ok("job", "run", "a")
     shell.ok("job", "run", "a")
@@ -475,8 +475,8 @@ def test_following_logs_says_if_runs_are_missing(shell: Shell, monkeypatch: pyte
         for _ in range(3 if len(followed) == 1 else 0):
             shell.node_does(shell.node.do(RunJob("default/a")))
 
-    monkeypatch.setattr("peercron.cli.run_output._print_until_ended", print_until_ended)
-    monkeypatch.setattr("peercron.cli.run_output.RUNS", 2)
+    monkeypatch.setattr("peercron.cli.jobs.run_output._print_until_ended", print_until_ended)
+    monkeypatch.setattr("peercron.cli.jobs.run_output.RUNS", 2)
     shell.ok("job", "add", "a", "--shell", "true", "--overlap", "allow")
     shell.ok("job", "run", "a")
     result = shell("job", "logs", "-f", "a")

@@ -10,7 +10,7 @@ import pytest
 
 from peercron.core.commands.jobs import PutJob
 from peercron.errors import NoLeader
-from peercron.jobspec.parse import read_job
+from peercron.formats.jobspec.parse import read_job
 from tests.cli.conftest import Shell
 
 pytestmark = pytest.mark.processes

@@ -187,7 +187,7 @@ def test_a_later_page_with_longer_names_repeats_the_titles(shell: Shell, monkeyp
 
 @pytest.mark.processes
 def test_every_command_fits_with_150_jobs_and_workers(tmp_path):
-    from tests.ui.scene import scene_in
+    from tests.dashboard.scene import scene_in
 
     with scene_in(tmp_path, members=3) as scene:
         jobs = [row["key"] for row in scene.request("GET", "/v1/jobs?limit=1000")["jobs"]]

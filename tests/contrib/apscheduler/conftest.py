@@ -19,9 +19,9 @@ from peercron.core.apply import apply
 from peercron.core.command_result import Done
 from peercron.core.commands.leases import CloseClient, ExpireLease
 from peercron.core.reasons import words
+from peercron.daemon.http.request_parameters import Route
+from peercron.daemon.http.routes.jobs import application_jobs as routes
 from peercron.errors import OutcomeUnknown, PeercronError, Refused, Unreachable
-from peercron.http.request_parameters import Route
-from peercron.http.routes import application_jobs as routes
 from tests.core import builders
 from tests.core.invariants import violations
 

@@ -20,8 +20,8 @@ from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.runs import find_run
-from peercron.core.views.calls import call_view
-from peercron.wire.snapshot import blocks, digest, freeze, read_snapshot
+from peercron.formats.wire.snapshot import blocks, digest, freeze, read_snapshot
+from peercron.views.calls import call_view
 from tests.core.queue_invariants import queue_violations
 
 HOUR = 3_600_000

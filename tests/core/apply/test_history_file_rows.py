@@ -3,7 +3,7 @@ from __future__ import annotations
 from peercron.core.commands.members import ExpireSession
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import AttemptState
-from peercron.wire import snapshot
+from peercron.formats.wire import snapshot
 from tests.core.builders import NOW, cluster, done, finished, fired, only_run, put
 from tests.core.state_digest import digest
 

@@ -23,8 +23,8 @@ from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.triggers import ConditionTrigger, ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.reasons import words
-from peercron.jobspec.parse import read_job
-from peercron.jobspec.render import render_job
+from peercron.formats.jobspec.parse import read_job
+from peercron.formats.jobspec.render import render_job
 from tests.core.apply.test_locks import ask, holders, queue, take, waiters
 from tests.core.builders import (
     NOW,

@@ -42,7 +42,7 @@ from peercron.core.model.message_queues import Item, Queue
 from peercron.core.queries import queue_item_runs as rules
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import words
-from peercron.wire.snapshot import blocks, freeze, read_snapshot
+from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
 from tests.core.builders import NOW, cluster, complaint, done, refused
 
 Q = ("default", "q")

@@ -21,7 +21,7 @@ from peercron.core.preconditions import ANY_REVISION
 from peercron.core.queries.packed_runs import decided_ms_of
 from peercron.core.queries.revisions import Change, last_change, revisions_of
 from peercron.core.queries.runs import entries_of, find_run
-from peercron.wire import snapshot
+from peercron.formats.wire import snapshot
 from tests.core.builders import (
     NOW,
     SECOND,

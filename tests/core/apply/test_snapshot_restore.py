@@ -41,7 +41,7 @@ from peercron.core.model.shared_state import KeyOrder
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.reasons import coded
-from peercron.core.views.json_rows import run_view
+from peercron.views.json_rows import run_view
 from tests.core.builders import (
     NOW,
     SECOND,

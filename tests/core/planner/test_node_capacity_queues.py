@@ -18,8 +18,6 @@ from peercron.core.commands.locks import AcquireLock, ReleaseLock
 from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptReady, AttemptStarted, CancelRun, PlaceRun, RunJob
-from peercron.core.doctor.finding import Severity
-from peercron.core.doctor.jobs import WAITS_LONG_MS, of_full_nodes, of_waiting
 from peercron.core.limits import (
     BARRIER_MS_MAX,
     CALLS_PER_UNSTARTED,
@@ -40,7 +38,9 @@ from peercron.core.placement.shard_actions import at_barrier, live_shards
 from peercron.core.planner.node_capacity_queues import free_places, runs_with_room
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.capacity import room_on
-from peercron.core.views.explain import explain
+from peercron.views.doctor.finding import Severity
+from peercron.views.doctor.jobs import WAITS_LONG_MS, of_full_nodes, of_waiting
+from peercron.views.explain import explain
 from tests.core.builders import NOW, attempt_of, cluster, done, finished, info, only_run, put, refused, started
 from tests.core.invariants import violations
 

@@ -14,7 +14,6 @@ from peercron.core.commands import Command
 from peercron.core.commands.locks import AcquireLock, ForsakeLock, ReleaseLock
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.runs import Backfill, PlaceRun, RunJob
-from peercron.core.doctor.stalled_runs import STALLED_MS, of_stalled_run
 from peercron.core.model.locks import Claim
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import RunState
@@ -22,6 +21,7 @@ from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.constants import REST_MS
 from peercron.core.planner.planner import Planner
 from peercron.core.queries import locks
+from peercron.views.doctor.stalled_runs import STALLED_MS, of_stalled_run
 from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, info, only_run, outcomes, put
 from tests.core.progress import begins_flows_unmarked, overlooked
 from tests.core.random_commands import some_command

@@ -19,7 +19,7 @@ from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, Ru
 from peercron.core.queries import packed_runs
 from peercron.core.queries import runs as run_queries
 from tests.core.builders import NOW, cluster, done, finished, put, run_row, started
-from tests.wire.random_rows import values
+from tests.formats.wire.random_rows import values
 
 KEY = "default/job"
 

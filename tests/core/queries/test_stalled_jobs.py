@@ -10,14 +10,14 @@ from peercron.core.commands.cluster_pause import PauseCluster
 from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import CancelRun, RunJob
-from peercron.core.doctor.alerts import of_problems
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.policies import Concurrency, Expect, FlowPolicy, Mode, Notify, Overlap
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import AtTrigger, ManualTrigger
 from peercron.core.planner.job_problems import problems_of_jobs
 from peercron.core.reasons import words
-from peercron.core.views.activity_report import problem_lines
+from peercron.views.activity_report import problem_lines
+from peercron.views.doctor.alerts import of_problems
 from tests.core.apply.alerts.watched_cluster import FAILED, MINUTE, SUCCEEDED, WatchedCluster
 from tests.core.builders import HOUR, NOW, SECOND, only_run
 

@@ -13,10 +13,10 @@ from peercron.core.reasons.outcomes import PATTERNS, attempt_code
 from peercron.core.reasons.texts import TEXTS
 from peercron.execution import reasons
 from peercron.execution.guardian.attempt import _own_exit
-from peercron.host.exec_errors import explain_exec_error
-from peercron.host.references import Unresolved, read_bytes
 from peercron.jobs.class_loader import JobClassNotFound, import_user_module
 from peercron.jobs.job_class import describe_error
+from peercron.system.host.exec_errors import explain_exec_error
+from peercron.system.host.references import Unresolved, read_bytes
 
 ENDED = [state for state in AttemptState if state not in LIVE_ATTEMPT_STATES]
 EXPIRED = coded("session_expired", 7, "n1")

@@ -13,7 +13,7 @@ from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, M
 from peercron.core.schedule.calendars import left_out
 from peercron.core.schedule.gaps import longest_gap
 from peercron.core.schedule.slots import slots_between
-from peercron.doctor.job_preview import notes
+from peercron.daemon.overview.job_preview import notes
 from tests.core.builders import HOUR, SECOND, definition
 
 DAY = 24 * HOUR

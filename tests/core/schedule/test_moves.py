@@ -25,9 +25,9 @@ from peercron.core.schedule.calendars import holds, schedule_of
 from peercron.core.schedule.gaps import longest_gap
 from peercron.core.schedule.moved_slots import origins_of
 from peercron.core.schedule.slots import latest_slots, mean_period_ms, slots_between
-from peercron.core.views.explain import explain
-from peercron.core.views.explain_slot import explain_slot
-from peercron.core.views.json_rows import upcoming_slot
+from peercron.views.explain import explain
+from peercron.views.explain_slot import explain_slot
+from peercron.views.json_rows import upcoming_slot
 from tests.core.apply.flows.nightly_cluster import DAY, NightlyCluster, instant_ms, queued_step, scheduled
 from tests.core.builders import HOUR, definition, entries, job
 

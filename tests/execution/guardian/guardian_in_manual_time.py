@@ -18,8 +18,8 @@ from peercron.execution.guardian import attempt as attempts
 from peercron.execution.guardian import guardian as guardians
 from peercron.execution.guardian import orphans
 from peercron.execution.guardian.process_limit import ProcessLimit
+from peercron.execution.guardian.protocol import Launch, LineBuffer, decode, encode
 from peercron.execution.guardian.shepherds import ShepherdProcess, Shepherds
-from peercron.execution.guardian_protocol import Launch, LineBuffer, decode, encode
 from peercron.execution.host_processes import Process
 from peercron.execution.lease import Lease
 from peercron.execution.shepherd.guardian_context import GuardianContext

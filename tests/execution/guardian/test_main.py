@@ -16,7 +16,7 @@ from peercron.execution import cgroups, death_signal
 from peercron.execution.attempt_records import boot_id
 from peercron.execution.cpu_time_slice import SHORT_NS
 from peercron.execution.guardian import main as guardian_main
-from peercron.execution.guardian_protocol import decode
+from peercron.execution.guardian.protocol import decode
 from peercron.execution.shepherd.guardian_context import GuardianContext
 
 

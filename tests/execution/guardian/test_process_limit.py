@@ -16,7 +16,7 @@ from peercron.execution import host_processes
 from peercron.execution.constants import PROCESS_COUNT_S, TASK_COUNT_S
 from peercron.execution.guardian.attempt import CANCELLED, Attempt, ForcedEnd
 from peercron.execution.guardian.process_limit import ProcessLimit
-from peercron.execution.guardian_protocol import Launch
+from peercron.execution.guardian.protocol import Launch
 from peercron.execution.host_processes import Process, process_table
 from tests.execution.conftest import Harness
 from tests.execution.test_job_classes import JobClassHarness

@@ -6,7 +6,7 @@ import pytest
 from dotenv import dotenv_values
 
 from peercron.execution.secrets.env_file import parse_env_file
-from peercron.host.references import Unresolved
+from peercron.system.host.references import Unresolved
 
 TEXT = """# shop
 export USER=ann

@@ -7,12 +7,12 @@ from aiohttp import web
 
 from peercron.core.model.runs import AttemptState
 from peercron.execution.constants import HTTP_BODY_BYTES_MAX, OUTPUT_END_BYTES_MAX, OUTPUT_HEAD_BYTES_MAX
-from peercron.execution.output import Output
+from peercron.execution.outputs.output import Output
 from peercron.execution.secrets.check_output import without_secrets_of
 from peercron.execution.secrets.http_references import with_secrets
-from peercron.host.references import Unresolved
-from peercron.jobspec.parse import read_document
-from peercron.text.masking import PIECE_BYTES_MAX, Mask
+from peercron.formats.jobspec.parse import read_document
+from peercron.system.host.references import Unresolved
+from peercron.system.text.masking import PIECE_BYTES_MAX, Mask
 from tests.execution.test_http_and_tcp_attempts import serve
 
 SECRET = "Zq7xKv9wJm3pRt5yHn8c"

@@ -15,7 +15,7 @@ import pytest
 
 from peercron.clock import ManualClock
 from peercron.execution import host_processes, termination
-from peercron.execution.guardian_protocol import Launch
+from peercron.execution.guardian.protocol import Launch
 from peercron.execution.host_processes import Process
 from peercron.execution.lease import Lease
 from peercron.execution.shepherd import shepherd as shepherds

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from peercron.execution.shepherd.environment import base_environment, inherited_variables, resolve
-from peercron.host.references import SECRET_BYTES_MAX, Unresolved
+from peercron.system.host.references import SECRET_BYTES_MAX, Unresolved
 
 NODE = {"A": "1", "CREDENTIALS_DIRECTORY": "/nowhere"}
 

@@ -10,18 +10,18 @@ from pathlib import Path
 import pytest
 
 from peercron.clock import ManualClock
-from peercron.config.settings import Settings, load
 from peercron.errors import ConfigError
-from peercron.net.address import split_address
-from peercron.net.tls.certificates import NodeCertificates
+from peercron.formats.wire.frames import Credentials, secret_key
 from peercron.node import Node
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership import discovery, non_member_requests
 from peercron.node.membership.discovery import find_cluster
 from peercron.node.membership.non_member_requests import ask_member
 from peercron.node.open_data_dir import identify
-from peercron.wire.frames import Credentials, secret_key
-from tests.net.tls.certificate_authority import Authority
+from peercron.system.config.settings import Settings, load
+from peercron.system.net.address import split_address
+from peercron.system.net.tls.certificates import NodeCertificates
+from tests.machine.net.tls.certificate_authority import Authority
 from tests.node.membership.test_join import SECRET, Member
 from tests.polling import until
 from tests.reserved_ports import free_port

@@ -10,16 +10,16 @@ from typing import Any
 
 import pytest
 
-from peercron.config.settings import Settings, load
 from peercron.consensus.transport import Transport
 from peercron.errors import ConfigError, DataDirError, PeerRejected, Refused
-from peercron.net.tls.certificates import NodeCertificates
+from peercron.formats.wire.frames import NONCE_BYTES, Channel, Claim, Credentials, secret_key
 from peercron.node.data_dir import DataDir
 from peercron.node.membership import join as joining
 from peercron.node.membership.join import join
-from peercron.wire.frames import NONCE_BYTES, Channel, Claim, Credentials, secret_key
+from peercron.system.config.settings import Settings, load
+from peercron.system.net.tls.certificates import NodeCertificates
 from tests.local_server import serving
-from tests.net.tls.certificate_authority import Authority
+from tests.machine.net.tls.certificate_authority import Authority
 from tests.polling import until
 from tests.reserved_ports import free_port
 

@@ -11,11 +11,11 @@ from types import SimpleNamespace
 from typing import Any
 
 from peercron.clock import ManualClock
-from peercron.config.settings import load
 from peercron.core.cluster_state import ClusterState
+from peercron.formats.wire.frames import Claim
 from peercron.node.data_dir import Identity
 from peercron.node.membership.membership import Membership
-from peercron.wire.frames import Claim
+from peercron.system.config.settings import load
 from tests.node.fake_consensus import driver
 from tests.node.membership.test_own_membership import A, B, logged
 

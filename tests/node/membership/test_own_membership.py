@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from peercron.config.settings import load
 from peercron.consensus.configurations import encode
 from peercron.consensus.log_entry import BATCH, NO_OP, Entry
 from peercron.core.apply import apply
@@ -19,13 +18,14 @@ from peercron.core.commands.members import OpenSession
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.errors import NoLeader, Refused
+from peercron.formats.wire.codec import pack_proposal
+from peercron.formats.wire.frames import Claim
+from peercron.formats.wire.untyped_msgpack import pack
 from peercron.node.data_dir import SESSION_STEP, Identity
 from peercron.node.membership import own_membership
 from peercron.node.membership.member_data_dirs import incarnations
 from peercron.node.membership.own_membership import OwnMembership
-from peercron.wire.codec import pack_proposal
-from peercron.wire.frames import Claim
-from peercron.wire.untyped_msgpack import pack
+from peercron.system.config.settings import load
 from tests.node.fake_consensus import driver
 
 A, B, NEW = "127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:9"

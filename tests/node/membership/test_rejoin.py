@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from peercron.config.settings import Settings, load
 from peercron.errors import DiskFull
 from peercron.node import Node
 from peercron.node.data_dir import DataDir
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.rejoin import prepare_rejoin, record_end
+from peercron.system.config.settings import Settings, load
 from tests.reserved_ports import free_port
 
 

@@ -36,7 +36,7 @@ from peercron.node.slice_mode import reporter, runner
 from peercron.node.slice_mode.journal import NAME, SliceJournal
 from peercron.node.slice_mode.runner import SliceRunner
 from tests.core.builders import NOW, SECOND, definition, info
-from tests.http.openapi_check import check_schema
+from tests.daemon.http.openapi_check import check_schema
 from tests.polling import until
 from tests.sim.simulated_disk import SimDisk
 

@@ -6,7 +6,6 @@ import asyncio
 from collections import deque
 from dataclasses import replace
 
-from peercron.api.credentials import digest_of
 from peercron.core.commands.runs import RunJob
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.jobs import Definition
@@ -14,8 +13,8 @@ from peercron.core.model.members import MemberInfo
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import ManualTrigger
-from peercron.node.workers.connections import Origin
-from peercron.wire.worker_messages import (
+from peercron.formats.api.credentials import digest_of
+from peercron.formats.wire.worker_messages import (
     Answer,
     Assigned,
     Confirmed,
@@ -26,6 +25,7 @@ from peercron.wire.worker_messages import (
     pack,
     unpack_from_voter,
 )
+from peercron.node.workers.connections import Origin
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import QuietCluster
 

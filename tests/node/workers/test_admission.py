@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.api.credentials import digest_of
 from peercron.core.commands.members import ExpireSession, StopSession
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.model.members import Role
 from peercron.core.model.tokens import Scope
+from peercron.formats.api.credentials import digest_of
+from peercron.formats.wire import worker_messages as codes
+from peercron.formats.wire.worker_messages import Answer, Expired, Heartbeat, Spec, Welcome
 from peercron.node.workers import server
-from peercron.wire import worker_messages as codes
-from peercron.wire.worker_messages import Answer, Expired, Heartbeat, Spec, Welcome
 from tests.node.workers.scripted_workers import ADMIN_TOKEN, DB_TOKEN, LEASE_S, WEB_TOKEN, hello_of
 
 # The end of a simulation leaves coroutines that are never awaited.

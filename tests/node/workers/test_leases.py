@@ -6,10 +6,10 @@ import pytest
 
 from peercron.core.commands.runs import AttemptStarted
 from peercron.core.commands.workers import RemoveWorker
+from peercron.formats.wire.worker_messages import REMOVED, Confirmed, Expired, Welcome
 from peercron.node.workers import leases
 from peercron.node.workers.heartbeats import BATCH_CONFIRMED, HeartbeatRelay
 from peercron.node.workers.leases import WorkerLeases
-from peercron.wire.worker_messages import REMOVED, Confirmed, Expired, Welcome
 from tests.node.workers.scripted_workers import LEASE_S, hello_of, job_of
 
 # The end of a simulation leaves coroutines that are never awaited.

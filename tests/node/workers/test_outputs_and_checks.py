@@ -11,10 +11,10 @@ from peercron.core.model.health_results import HealthReport
 from peercron.core.queries import run_finder
 from peercron.core.queries.runs import find_run
 from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX
+from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Checks, OutputPiece, UploadOutput
 from peercron.node.workers.connections import ServedWorker
 from peercron.node.workers.output_reads import OutputReads
 from peercron.node.workers.output_uploads import UPLOAD_S, UPLOADS_MAX, OutputUploads
-from peercron.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Checks, OutputPiece, UploadOutput
 from tests.core.builders import cluster, done, finished, started
 from tests.core.fleet import add_fleet, end_patch, start_patch
 from tests.core.worker_builders import hosts, run_on_workers, with_workers

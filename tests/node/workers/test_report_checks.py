@@ -15,8 +15,8 @@ from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.runs import AttemptState
 from peercron.core.queries.runs import find_run
+from peercron.formats.wire.worker_messages import REPORTS_IN_FLIGHT_MAX, Answer
 from peercron.node.workers.report_checks import check_report
-from peercron.wire.worker_messages import REPORTS_IN_FLIGHT_MAX, Answer
 from tests.node.workers.scripted_workers import DB_TOKEN, job_of
 
 # The end of a simulation leaves coroutines that are never awaited.

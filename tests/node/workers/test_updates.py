@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.api.credentials import ROOT, attempt_of_credential
 from peercron.core.command_result import Done
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, CancelRun
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
+from peercron.formats.api.credentials import ROOT, attempt_of_credential
+from peercron.formats.wire.snapshot import SnapshotReader
+from peercron.formats.wire.worker_messages import Answer, Assigned, Spec
 from peercron.node.state_machine import StateMachine
 from peercron.node.workers import updates
-from peercron.wire.snapshot import SnapshotReader
-from peercron.wire.worker_messages import Answer, Assigned, Spec
 from tests.node.workers.scripted_workers import ADMIN_TOKEN, DB_TOKEN, LEASE_S, SECRET, WEB_TOKEN, job_of
 
 # The end of a simulation leaves coroutines that are never awaited.

@@ -24,7 +24,7 @@ Request = Callable[[NodeApi], Awaitable[Any]]
 
 
 async def commit(node: NodeApi, command: Command) -> Done:
-    """Submit a command and wait until the node has applied it, as `peercron.http.commit.commit` does."""
+    """Submit a command and wait until the node has applied it, as `peercron.daemon.http.commit.commit` does."""
     done = await node.propose(command, TIMEOUT_S)
     await node.wait_changed(done.index - 1, TIMEOUT_S)
     if node.state.index < done.index:

@@ -9,11 +9,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from peercron.config.settings import Timers
 from peercron.consensus.step_output import Output
 from peercron.core.cluster_state import ClusterState
 from peercron.node import Node
 from peercron.node.state_machine import StateMachine
+from peercron.system.config.settings import Timers
 from tests.core.state_digest import digest
 from tests.sim.nodes.event_loop import SimulationTime
 from tests.sim.nodes.guardian import AttemptRecord, PreparedAttempt

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from peercron.config.timeouts import PROFILES
 from peercron.core.commands.jobs import PutJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
@@ -13,6 +12,7 @@ from peercron.core.model.triggers import EveryTrigger
 from peercron.core.queries.runs import entries_of
 from peercron.errors import PeercronError
 from peercron.node import NodeApi
+from peercron.system.config.timeouts import PROFILES
 from tests.sim.nodes.clients import Clients, Request, write
 from tests.sim.nodes.cluster import Cluster
 from tests.sim.nodes.host import Host

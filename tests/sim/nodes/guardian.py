@@ -1,6 +1,6 @@
 """A simulated guardian in virtual time. The guardian is the process that starts and ends the attempts of a node.
 
-It exchanges the real messages (`peercron.execution.guardian_protocol`) with the real supervisor. It uses its host's
+It exchanges the real messages (`peercron.execution.guardian.protocol`) with the real supervisor. It uses its host's
 clock, and runs even while the node is paused. It follows the rules of a real guardian:
 
 - The node's lease has two deadlines, `stop_at` and `kill_at`. Attempts start only before `stop_at`. An attempt that
@@ -21,7 +21,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from peercron.execution.guardian_restart import GuardianRestarter
+from peercron.execution.guardian_client.restart import GuardianRestarter
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig
 from peercron.execution.supervisor import Supervisor
 

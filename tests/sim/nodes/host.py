@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from peercron.config.settings import PROFILES, Settings, Timers
 from peercron.consensus.file_operations import Disk
 from peercron.consensus.journal import JournalDamaged
 from peercron.consensus.messages import ProtocolError
@@ -18,13 +17,14 @@ from peercron.consensus.snapshot_store import SnapshotDamaged
 from peercron.consensus.transport import Listener, PeerAdmission, Transport
 from peercron.core.model.health_checks import CommandProbe, Probe
 from peercron.errors import DataDirError
+from peercron.execution.probes.schedule import ProberProtocol
+from peercron.execution.probes.single_probe import Result
+from peercron.formats.wire.frames import Credentials, secret_key
+from peercron.formats.wire.untyped_msgpack import pack
 from peercron.node import Node, NodeApi
 from peercron.node.data_dir import DataDir, Identity
 from peercron.node.injected_dependencies import NodeDependencies, OnFinished, OnStarted
-from peercron.probes.schedule import ProberProtocol
-from peercron.probes.single_probe import Result
-from peercron.wire.frames import Credentials, secret_key
-from peercron.wire.untyped_msgpack import pack
+from peercron.system.config.settings import PROFILES, Settings, Timers
 from tests.sim.nodes.event_loop import ProcessLoop
 from tests.sim.nodes.guardian import LINE_S, PLACES, Guardian, SimSupervisor
 from tests.sim.simulated_disk import Crash, SimDisk
@@ -198,7 +198,7 @@ class SimDependencies(NodeDependencies):
 class SimProber:
     """Simulates the commands of health checks. A command succeeds unless its service is broken on this host.
 
-    Implements `peercron.probes.schedule.ProberProtocol`.
+    Implements `peercron.execution.probes.schedule.ProberProtocol`.
     """
 
     def __init__(self, host: Host) -> None:

@@ -139,7 +139,7 @@ class LockClients:
 
 
 async def _serve(request: LockRequestOfClient, node: NodeApi, action: str, body: Mapping[str, Any]) -> Any:
-    """Do what `peercron.http.routes.locks` does."""
+    """Do what `peercron.daemon.http.routes.coordination.locks` does."""
     namespace, _, name = LOCK.partition("/")
     if action == "acquire":
         wait_ms = parse_duration_ms(body.get("wait", "0s"))

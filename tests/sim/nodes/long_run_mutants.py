@@ -12,10 +12,10 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member
 from peercron.core.queries.disconnected_attempts import all_disconnected, is_disconnected
 from peercron.core.reconciler import assignments
+from peercron.execution.reconciler.attempt_extensions import AttemptExtensions
+from peercron.execution.reconciler.reconciler import Reconciler
 from peercron.node import Node
 from peercron.node.attempt_expiry import AttemptExpiry
-from peercron.reconciler.attempt_extensions import AttemptExtensions
-from peercron.reconciler.reconciler import Reconciler
 from tests.sim.nodes.mutants import Broken, instead
 
 extend, check, watch = AttemptExtensions._extend, AttemptExpiry.check, AttemptLeases.watch

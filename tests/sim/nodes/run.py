@@ -13,11 +13,11 @@ from itertools import chain
 from typing import Any
 from unittest.mock import patch
 
-from peercron.config.settings import PROFILES, Timers
 from peercron.consensus import raft
 from peercron.core.commands.jobs import PauseJob
 from peercron.core.queries.runs import entries_of
 from peercron.node import NodeApi
+from peercron.system.config.settings import PROFILES, Timers
 from tests.sim.check_fault_letters import check_letters
 from tests.sim.nodes.checker import MARGIN_MS, HistoryEntry, Ledgers, violations_of, wall_ms
 from tests.sim.nodes.clients import Clients, commit

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from peercron.wire.untyped_msgpack import unpack
+from peercron.formats.wire.untyped_msgpack import unpack
 from tests.sim.nodes.event_loop import ProcessLoop
 
 _STANDARD_FIELDS = frozenset(logging.makeLogRecord({}).__dict__) | {"message", "asctime", "taskName"}

@@ -12,8 +12,8 @@ from peercron.core.model.triggers import CronTrigger, EventTrigger, EveryTrigger
 from peercron.core.queries.history_rows import row_of_entry
 from peercron.core.queries.runs import entries_of
 from peercron.core.queries.unfinished_flows import cause_of
-from peercron.core.views.unfinished_flows import unfinished_lines
-from peercron.history.unfinished_slots import Unfinished
+from peercron.node.history.unfinished_slots import Unfinished
+from peercron.views.unfinished_flows import unfinished_lines
 from tests.core.apply.alerts.watched_cluster import SUCCEEDED, WatchedCluster
 from tests.core.builders import HOUR, NOW, job
 

@@ -7,7 +7,6 @@ import json
 from datetime import datetime
 from types import SimpleNamespace
 
-from peercron.background.activity_report import report_since
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
@@ -21,9 +20,10 @@ from peercron.core.model.triggers import CronTrigger, ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.schedule.slots import slots_between
-from peercron.history.schema import connect_for_reading
+from peercron.daemon.overview.activity_report import report_since
+from peercron.node.history.schema import connect_for_reading
 from tests.core.builders import HOUR, definition, finished, info, internal_error, job
-from tests.history.rows import open_file
+from tests.node.history.rows import open_file
 
 MINUTE, DAY = 60_000, 24 * HOUR
 

@@ -11,7 +11,6 @@ from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob, ResumeJob
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.runs import CancelFlow, PairEnds, RetryFlow, RunJob
-from peercron.core.doctor.alerts import of_problems
 from peercron.core.limits import PARTNER_WAIT_MS
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import AttemptState
@@ -21,7 +20,8 @@ from peercron.core.queries import joins as join_queries
 from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.queries.packed_flows import flows_of
 from peercron.core.reasons import words
-from peercron.core.views.explain import explain
+from peercron.views.doctor.alerts import of_problems
+from peercron.views.explain import explain
 from tests.core.apply.flows.nightly_cluster import DAY, MINUTE, MONDAY, NightlyCluster, scheduled, step
 from tests.core.builders import HOUR, info, job, only_run
 

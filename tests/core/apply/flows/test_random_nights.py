@@ -24,7 +24,7 @@ from peercron.core.planner import joins as join_planner
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.unfinished_flows import Cause
 from peercron.core.reasons import words
-from peercron.history import unfinished_slots
+from peercron.node.history import unfinished_slots
 from tests.core.apply.flows.nightly_cluster import DAY, MINUTE, MONDAY, NightlyCluster, name_of, scheduled, step
 from tests.core.builders import HOUR
 from tests.core.invariants import violations

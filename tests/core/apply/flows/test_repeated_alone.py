@@ -13,7 +13,7 @@ from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.queries.joins import results_of_night
 from peercron.core.queries.packed_flows import find_flow
-from peercron.core.views.flow_repairs import repair_of_slot
+from peercron.views.flow_repairs import repair_of_slot
 from tests.core.apply.alerts.watched_cluster import FAILED, MINUTE, SUCCEEDED, WatchedCluster
 from tests.core.builders import NOW, done, finished, job
 

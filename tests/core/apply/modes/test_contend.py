@@ -16,7 +16,7 @@ from peercron.core.placement.shard_actions import holder_of
 from peercron.core.reasons import coded, words
 from peercron.core.reconciler.assignments import assignments
 from peercron.core.reconciler.attempts import JoinContest, decide
-from peercron.core.views.json_rows import run_view
+from peercron.views.json_rows import run_view
 from tests.core.builders import attempt_of, cluster, done, finished, info, put, refused, run_row, started
 from tests.core.placement.modes.test_parallel import die, end, grant, nodes, shard
 

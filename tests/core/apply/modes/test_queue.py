@@ -40,9 +40,9 @@ from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.retries import ITEM_PAUSES_MS
 from peercron.core.queries.runs import entries_of, find_entry
 from peercron.core.reasons import words
-from peercron.core.views.explain import explain
-from peercron.core.views.json_rows import find_run_view
-from peercron.core.views.schedule_simulator import simulate, simulated_cluster
+from peercron.views.explain import explain
+from peercron.views.json_rows import find_run_view
+from peercron.views.schedule_simulator import simulate, simulated_cluster
 from tests.core.builders import (
     NOW,
     SECOND,

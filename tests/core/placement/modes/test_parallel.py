@@ -25,7 +25,7 @@ from peercron.core.planner.planner import Planner
 from peercron.core.reasons import words
 from peercron.core.reconciler.assignments import assignments
 from peercron.core.reconciler.attempts import ReportReady, Start, StartPrepared, decide
-from peercron.core.views.json_rows import find_run_view
+from peercron.views.json_rows import find_run_view
 from tests.core.builders import (
     NOW,
     attempt_of,

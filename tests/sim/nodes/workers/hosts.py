@@ -7,12 +7,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from peercron.api.credentials import digest_of
-from peercron.config.worker_settings import WorkerSettings
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import Scope
 from peercron.errors import Expelled, PeercronError, Refused
-from peercron.wire.worker_messages import REMOVED
+from peercron.formats.api.credentials import digest_of
+from peercron.formats.wire.worker_messages import REMOVED
+from peercron.system.config.worker_settings import WorkerSettings
 from peercron.worker.injected_dependencies import OnFinished, OnStarted, WorkerDependencies
 from peercron.worker.worker import Worker
 from tests.sim.nodes.cluster import Cluster

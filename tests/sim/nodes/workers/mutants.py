@@ -11,10 +11,10 @@ from unittest.mock import patch
 from peercron.core.apply.workers import sessions
 from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.errors import ProposalError
+from peercron.execution.reconciler.reconciler import REPORT_TIMEOUT_S, Reconciler
 from peercron.node.workers import admission
 from peercron.node.workers.heartbeats import HeartbeatRelay
 from peercron.node.workers.leases import WorkerLeases
-from peercron.reconciler.reconciler import REPORT_TIMEOUT_S, Reconciler
 from peercron.worker.session import WorkerSession
 from tests.sim.nodes.mutants import Broken, instead
 

@@ -1,0 +1,172 @@
+"""peercron snapshot: save the whole cluster to a file, inspect such a file, or restore it into a cluster."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import asdict
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from peercron.cli.errors import Conflict
+from peercron.cli.options import Options, common, confirm, options_of, yes_option
+from peercron.cli.output import print_line, print_record
+from peercron.cli.progress import format_size, with_progress
+from peercron.core.limits import RESTORE_BYTES_MAX
+from peercron.errors import PeercronError, Refused
+from peercron.formats.wire.snapshot_file import Header, SnapshotFileReader
+from peercron.system.host.file_status import exists
+from peercron.units import counted
+
+if TYPE_CHECKING:
+    from peercron.formats.api.snapshots import Restored
+
+PATH = "/v1/snapshot"
+PIECE_BYTES = 256 * 1024
+#: If a node sends nothing for this long while a snapshot is saved, the node has died or hangs.
+SILENCE_S = 60.0
+#: How long the cluster may take to install a snapshot.
+RESTORE_S = 900.0
+
+_file = click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
+
+
+@click.group()
+def snapshot() -> None:
+    """Save the whole cluster to a file, or restore it.
+
+    A snapshot has all jobs, runs, ledger entries, queues and the shared state.
+    """
+
+
+@snapshot.command()
+@_file
+@click.option("--force", is_flag=True, help="Overwrite FILE if it exists.")
+@common()
+def save(file: Path, force: bool) -> None:
+    """Write a snapshot of the cluster to FILE. All of its content is from the same moment."""
+    options = options_of()
+    if exists(file) and not force:
+        raise PeercronError(f"cannot write {file}: it exists; --force overwrites it")
+    temporary = file.with_name(f".{file.name}.{os.getpid()}.new")
+    try:
+        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as written:
+            pieces = options.connection().stream(PATH, params=options.read_params, silence_s=SILENCE_S)
+            written.writelines(with_progress(pieces, "saving"))
+            written.flush()
+            os.fsync(written.fileno())
+        header = _verify(temporary)
+        os.replace(temporary, file)
+        _sync_directory(file.parent)
+    except OSError as error:
+        raise PeercronError(f"cannot write {file}: {error.strerror}") from None
+    finally:
+        with suppress(OSError):
+            temporary.unlink()
+    _print_header(options, file, header)
+    if file.stat().st_size > RESTORE_BYTES_MAX:
+        limit = format_size(RESTORE_BYTES_MAX)
+        print_line(f"peercron: this snapshot cannot be restored: it is larger than {limit}", err=True)
+
+
+@snapshot.command()
+@_file
+@common()
+def inspect(file: Path) -> None:
+    """Check the snapshot in FILE, and show a summary. Works offline. The exit code is 1 if it is damaged."""
+    _print_header(options_of(), file, _verify(file))
+
+
+@snapshot.command(
+    epilog="The cluster keeps its own members, and its access tokens if it has any. Runs that were active when the "
+    "snapshot was taken get a new attempt if their guarantee allows it."
+)
+@_file
+@click.option("--force", is_flag=True, help="Restore into a cluster that has data, and replace all of it.")
+@yes_option
+@common()
+def restore(file: Path, force: bool, yes: bool) -> None:
+    """Restore the snapshot in FILE into a new cluster.
+
+    If the cluster already has data, the restore is refused unless --force is given.
+    """
+    options = options_of()
+    header = _verify(file)
+    if force:
+        confirm(f"replace everything in the cluster with {_summary(header)}?", yes=yes)
+    from peercron.client.blocking_connection import Upload
+
+    size = file.stat().st_size
+    body = Upload(lambda: with_progress(_pieces(file), "sending", size), size)
+    try:
+        # Without --force a repeated restore does no harm, because a cluster that has data refuses it.
+        answer = options.connection().upload(
+            PATH, body, params={"force": 1} if force else {}, answer_s=RESTORE_S, again=not force
+        )
+    except Refused as error:
+        if error.code != "conflict" or force:
+            raise
+        raise Conflict(error.message, error.index, "--force replaces the data of the cluster") from None
+    row: Restored = answer.json
+    lines = [("restored", _summary(header)), ("generation", str(row["generation"])), ("index", str(row["index"]))]
+    print_record(options, row, lines, name="generation")
+
+
+def _summary(header: Header) -> str:
+    content = ", ".join(
+        [
+            counted(header.jobs, "job"),
+            counted(header.runs, "run"),
+            f"{counted(header.ledger, 'slot')} in the ledger",
+            counted(header.keys, "key"),
+        ]
+    )
+    return f"{content} of {header.cluster}"
+
+
+def _verify(file: Path) -> Header:
+    """Read the whole file and return its header. Raises PeercronError if it is unreadable, damaged or too new."""
+    reader = SnapshotFileReader()
+    try:
+        for piece in _pieces(file):
+            reader.feed(piece)
+    except OSError as error:
+        raise PeercronError(f"cannot read {file}: {error.strerror}") from None
+    return reader.finish()
+
+
+def _print_header(options: Options, file: Path, header: Header) -> None:
+    from peercron.views.json_rows import instant
+
+    size = file.stat().st_size
+    row: dict[str, Any] = {"file": str(file), "size": size, "checksum": "ok", **asdict(header)}
+    row["created_at"] = instant(row.pop("created_ms"))
+    lines = [
+        ("file", f"{file}  {format_size(size)}"),
+        ("checksum", "ok"),
+        ("cluster", header.cluster),
+        ("taken", f"{row['created_at']}  by peercron {header.version}"),
+        ("index", f"{header.index}  generation {header.generation}, term {header.term}"),
+        *((name, str(row[name])) for name in ("jobs", "runs", "ledger", "keys", "members")),
+    ]
+    print_record(options, row, lines, name="file")
+
+
+def _pieces(file: Path) -> Iterator[bytes]:
+    with file.open("rb") as source:
+        while piece := source.read(PIECE_BYTES):
+            yield piece
+
+
+def _sync_directory(directory: Path) -> None:
+    """Sync the directory: without this a renamed file may be gone after a power failure."""
+    if not hasattr(os, "O_DIRECTORY"):  # Windows cannot open a directory
+        return
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

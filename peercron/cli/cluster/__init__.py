@@ -1,0 +1,1 @@
+"""Commands that run a cluster: nodes, members and workers."""

@@ -1,0 +1,43 @@
+"""peercron pause and resume: pause the schedules of all jobs, and end this pause."""
+
+from __future__ import annotations
+
+import click
+
+from peercron.cli.future_instants import until_option
+from peercron.cli.options import common, duration, options_of
+from peercron.cli.output import print_message, print_record
+
+
+@click.command()
+@duration("--for", "for_", help="Resume after this time, like 2h.  [default: only `resume` ends the pause]")
+@until_option
+@common()
+def pause(for_: float | None, until: str | None) -> None:
+    """Pause the schedules of all jobs.
+
+    Slots that come due are skipped, and the ledger says why. Active runs continue. `peercron resume` ends the pause.
+    """
+    from peercron.formats.api import cluster as api
+
+    options = options_of()
+    status = options.call(api.PAUSE, api.ClusterPauseBody(for_, until))
+    print_record(options, status, (), name="cluster")
+    end = status.get("paused_until", "`peercron resume`")
+    print_message(options, f"the cluster is paused: all slots are skipped until {end}")
+
+
+@click.command()
+@common()
+def resume() -> None:
+    """End `peercron pause`.
+
+    Each job continues with its next slot. Slots that were skipped during the pause are not run later. Jobs that were
+    paused with `job pause` stay paused.
+    """
+    from peercron.formats.api import cluster as api
+    from peercron.formats.api.endpoint import NoFields
+
+    options = options_of()
+    print_record(options, options.call(api.RESUME, NoFields()), (), name="cluster")
+    print_message(options, "the cluster is resumed")

@@ -1,0 +1,137 @@
+"""The nodes of a demo: real processes, started with the same command that a user would type."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from peercron.client import Connection
+from peercron.errors import PeercronError
+from peercron.system.host import parent_process
+
+#: Default ports of the first node. The CLI connects to FIRST_HTTP_PORT by default, so commands need no --addr.
+FIRST_PEER_PORT = 7_400
+FIRST_HTTP_PORT = 8_400
+#: When the demo ends, each node has this long to stop after SIGTERM. Then it gets SIGKILL.
+STOP_S = 10.0
+
+
+class NodeEnded(PeercronError):
+    """A node of the demo ended by itself, or a wait for the nodes timed out."""
+
+
+@dataclass(slots=True)
+class DemoNode:
+    """One node of the demo. `directory` holds the data and logs of all nodes. A restart replaces `process`."""
+
+    name: str
+    peer: str
+    http: str
+    directory: Path
+    peers: tuple[str, ...]
+    process: subprocess.Popen[bytes] | None = None
+
+    @property
+    def url(self) -> str:
+        return f"http://{self.http}"
+
+    @property
+    def log(self) -> Path:
+        return self.directory / f"{self.name}.log"
+
+    @property
+    def alive(self) -> bool:
+        return self.process is not None and self.process.poll() is None
+
+    @property
+    def killed(self) -> bool:
+        """Whether somebody has ended the process with a signal. A node exits with 0 on SIGTERM."""
+        return self.process is not None and self.process.poll() in (-signal.SIGKILL, -signal.SIGTERM, 0)
+
+    def start(self) -> None:
+        command = [sys.executable, "-m", "peercron", "--peers", ",".join(self.peers), "--self", self.peer]
+        command += ["--name", self.name, "--http", self.http, "--data-dir", str(self.directory / self.name)]
+        command += ["--profile", "demo", "--dc", "demo"]
+        # Leave out the user's PEERCRON_ variables, because they would change the settings of the node.
+        environ = {key: value for key, value in os.environ.items() if not key.startswith("PEERCRON_")}
+        environ[parent_process.VARIABLE] = str(os.getpid())
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(
+                command,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                env=environ,
+                process_group=0,  # Ctrl-C must not reach the nodes, because the demo still has to check their ledger
+            )
+
+    def kill(self) -> None:
+        """End the process with SIGKILL."""
+        assert self.process is not None
+        self.process.kill()
+        self.process.wait()
+
+    def get(self, path: str, timeout_s: float = 1.0) -> Any:
+        """Return the JSON of a GET to this node, or None if the request failed."""
+        try:
+            return Connection([self.url], timeout_s).request("GET", path).json
+        except PeercronError:
+            return None
+
+    def check(self) -> None:
+        """Raise NodeEnded if the process of this node has ended. The error quotes the end of the node's log."""
+        if not self.alive:
+            raise NodeEnded(f"{self.name} ended:\n{self.log.read_text(errors='replace')[-2_000:]}")
+
+    def is_ready(self) -> bool:
+        """Return whether the node is ready. Raises NodeEnded if its process has ended."""
+        self.check()
+        try:
+            return Connection([self.url], 1.0).request("GET", "/readyz").status == 200
+        except PeercronError:
+            return False
+
+
+def make_nodes(count: int, directory: Path) -> list[DemoNode]:
+    """Return nodes n1, n2, … on the default ports, or on other ports if a default port is taken."""
+    ports = _ports(count)
+    peers = tuple(f"127.0.0.1:{peer}" for peer, _ in ports)
+    return [DemoNode(f"n{n + 1}", peers[n], f"127.0.0.1:{http}", directory, peers) for n, (_, http) in enumerate(ports)]
+
+
+def _ports(count: int) -> list[tuple[int, int]]:
+    default = [(FIRST_PEER_PORT + n, FIRST_HTTP_PORT + n) for n in range(count)]
+    with contextlib.ExitStack() as listeners:
+        try:
+            for port in (port for pair in default for port in pair):
+                listeners.enter_context(socket.create_server(("127.0.0.1", port)))
+        except OSError:
+            free = [listeners.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(2 * count)]
+            found = [listener.getsockname()[1] for listener in free]
+            return list(zip(found[:count], found[count:], strict=True))
+    return default
+
+
+@contextlib.contextmanager
+def ended_on_exit(nodes: list[DemoNode]) -> Iterator[None]:
+    """End all nodes at the end of the block: SIGTERM first, SIGKILL after STOP_S."""
+    try:
+        yield
+    finally:
+        running = [node.process for node in nodes if node.process is not None and node.alive]
+        for process in running:
+            process.terminate()
+        for process in running:
+            try:
+                process.wait(STOP_S)
+            except subprocess.TimeoutExpired:
+                process.kill()
+                process.wait()

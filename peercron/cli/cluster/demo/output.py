@@ -1,0 +1,59 @@
+"""Formats the runs of a demo for its output."""
+
+from __future__ import annotations
+
+import re
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+from peercron.cli.cluster.demo.jobs import FAILING
+from peercron.cli.output import short_name
+from peercron.core.terminal_text import last_shown_line, shown_line
+from peercron.units import parse_instant_ms
+
+if TYPE_CHECKING:
+    from peercron.formats.api.runs import AttemptView, RunView
+
+
+#: The shop's programs begin each line with the time and a level, as in "07:30:00 DONE ".
+_SHOP_PREFIX = re.compile(r"^[\d:]{8} [A-Z]{4} ")
+
+
+def start_of(attempt: AttemptView) -> str:
+    """Return the start time of an attempt. Falls back to its end time, then to the time of its assignment."""
+    return str(attempt["started_at"] or attempt["finished_at"] or attempt["assigned_at"])
+
+
+def attempt_line(run: RunView, attempt: AttemptView, *, in_shop: bool = False) -> str:
+    """Return one line: start, node, job, outcome, delay after the slot, and the first line of the output.
+
+    If another attempt followed, the line ends with the reason why this attempt failed, and not with the output.
+    A job of the shop shows the last line of its output: its result, or its error.
+    """
+    started_ms = parse_instant_ms(start_of(attempt))
+    outcome = "ok" if attempt["state"] == "succeeded" else attempt["state"].upper()
+    number = f"attempt {attempt['n']}  " if attempt["n"] > 1 else ""
+    is_last = attempt is run["attempts"][-1]
+    if in_shop:
+        details = _shop_details(run, attempt)
+    else:
+        details = shown_line(run["output_tail"].strip().partition("\n")[0]) if is_last else attempt["reason"]
+    head = f"{local_time(started_ms)}  {attempt['node']:<3} {short_name(run['job']):<{16 if in_shop else 7}}"
+    return f"{head} {outcome:<4} {started_ms - run['slot']:+5} ms  {number}{details}"
+
+
+def _shop_details(run: RunView, attempt: AttemptView) -> str:
+    """Return the result of an attempt in the shop. Only the planned error of a job is called "on purpose"."""
+    line = last_shown_line(run["output_tail"]) if attempt is run["attempts"][-1] else ""
+    if attempt["state"] == "succeeded":
+        return _SHOP_PREFIX.sub("", line)
+    if attempt["state"] != "failed" or not line:
+        return attempt["reason"]
+    kind = line.partition(":")[0]
+    return f"on purpose: {kind.rpartition('.')[2]}" if kind == FAILING.get(run["job"]) else line
+
+
+def local_time(at_ms: int) -> str:
+    """Return the local time of day, with milliseconds."""
+    instant = datetime.fromtimestamp(at_ms / 1_000).astimezone()
+    return instant.strftime("%H:%M:%S.") + f"{at_ms % 1_000:03}"

@@ -1,0 +1,1 @@
+"""Commands for locks, queues and shared state."""

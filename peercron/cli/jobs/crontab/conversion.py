@@ -1,0 +1,234 @@
+"""Converts the lines of a crontab to jobs, and reports the result of each line."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from hashlib import blake2b
+from typing import Any
+
+from peercron.cli.jobs.crontab.entries import Entry, InvalidLine, Setting, empty_windows_lines, header_lines, read_lines
+from peercron.cli.jobs.crontab.schedules import read_schedule
+from peercron.cli.jobs.crontab.tasks import CommandText, command_of
+from peercron.core.model.triggers import CronTrigger
+from peercron.core.schedule.slots import check
+from peercron.errors import ConfigError
+from peercron.formats.jobspec.parse import read_job
+
+SLUG_LENGTH_MAX = 40
+_VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+#: A reference to a variable. Unlike a shell, cron does not replace it in a setting.
+_REFERENCE = re.compile(r"\$\{?\w+\}?")
+#: Settings that some versions of cron know. They are not converted.
+_UNSUPPORTED_SETTINGS = ("CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING", "RANDOM_DELAY", "START_HOURS_RANGE")
+
+
+class Result(StrEnum):
+    """The result of importing a line."""
+
+    IMPORTED = "imported"
+    DIFFERS = "differs"  # imported, but it behaves differently than under cron; the notes say how
+    CANNOT = "cannot"  # not imported; the notes say why
+    ENVIRONMENT = "environment"  # a setting for the jobs below it
+    NEVER = "never"  # not imported, because no date matches its schedule; cron never runs it either
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The facts that a crontab itself does not contain."""
+
+    #: Time zone of the machine that the crontab comes from.
+    timezone: str
+    #: True: a system crontab, in which the sixth field is the user.
+    system: bool = False
+    #: The user to whom the crontab belongs. Empty for a system crontab, and if the user is not known.
+    user: str = ""
+    namespace: str = "default"
+    nodes: tuple[str, ...] = ()
+    #: The host that the crontab comes from. Identical lines from two hosts get different job names.
+    host: str = ""
+    #: Groups of workers that run the jobs. Empty: the members run them.
+    workers: tuple[str, ...] = ()
+    #: True: each slot runs on every node, as if each of them had this crontab.
+    on_all: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    number: int
+    result: Result
+    job: str = ""
+    notes: tuple[str, ...] = ()
+    #: True: Debian's cron refuses the line, and so ignores the whole file.
+    refused: bool = False
+    #: The command as cron gives it to the shell.
+    command: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    lines: tuple[Line, ...]
+    #: The converted jobs, each in the form of a job's table in jobs.toml.
+    jobs: tuple[dict[str, Any], ...]
+    #: Numbers of the lines that have only a carriage return. Because of such lines, Debian's cron ignores the file.
+    empty_windows_lines: tuple[int, ...] = ()
+    #: Number of lines that Debian's `crontab` wrote at the start of the file. `crontab -l` leaves them out.
+    header_lines: int = 0
+
+    @property
+    def cannot(self) -> int:
+        """The number of lines that cannot be imported."""
+        return sum(line.result is Result.CANNOT for line in self.lines)
+
+    @property
+    def refused(self) -> tuple[int, ...]:
+        """The numbers of the lines that Debian's cron refuses. Because of such lines, cron ignores the whole file."""
+        return tuple(line.number for line in self.lines if line.refused)
+
+
+def convert(text: str, options: Options) -> Report:
+    """Convert a crontab to jobs, with a report on each line that is neither empty nor a comment."""
+    converter = _Converter(options)
+    lines = [converter.convert_line(line) for line in read_lines(text, system=options.system)]
+    if text and text[-1] not in "\r\n" and lines and lines[-1].number == text.count("\n") + 1:
+        note = "the last line has no line end: Debian's cron refuses such a file"
+        result = Result.DIFFERS if lines[-1].result is Result.IMPORTED else lines[-1].result
+        lines[-1] = replace(lines[-1], result=result, notes=(*lines[-1].notes, note), refused=True)
+    return Report(tuple(lines), tuple(converter.jobs), tuple(empty_windows_lines(text)), header_lines(text))
+
+
+@dataclass(slots=True)
+class _Converter:
+    """Converts lines in order. Remembers the settings, because they apply to all lines below them."""
+
+    options: Options
+    env: dict[str, str] = field(default_factory=dict)
+    #: The value of CRON_TZ, which applies to the lines below it.
+    timezone: str = ""
+    #: The line number of the current CRON_TZ setting if it names an unknown time zone, otherwise 0. The entries to
+    #: which such a setting applies cannot be imported.
+    wrong_timezone: int = 0
+    #: Job name -> how often it was generated so far. Duplicates get a suffix such as "-2".
+    names: dict[str, int] = field(default_factory=dict)
+    jobs: list[dict[str, Any]] = field(default_factory=list)
+
+    def convert_line(self, line: Setting | Entry | InvalidLine) -> Line:
+        match line:
+            case InvalidLine(number, reason, refused):
+                return _cannot(
+                    number, f"{'cron does not accept the line either: ' * refused}it {reason}", refused=refused
+                )
+            case Setting():
+                return self._setting(line)
+            case Entry():
+                return self._entry(line)
+
+    # Methods for settings.
+
+    def _setting(self, setting: Setting) -> Line:
+        """Return the result for a setting. Most settings become environment variables of the jobs below them."""
+        number, name, value = setting.number, setting.name, setting.value
+        notes = [*_notes_on_value(setting)]
+        if name == "CRON_TZ":
+            return self._set_timezone(setting)
+        if name == "LOGNAME":
+            notes = ["the setting has no effect, as under cron: LOGNAME is always the user of the job"]
+        elif name in _UNSUPPORTED_SETTINGS:
+            notes = [f"{name} is not supported" + ('; use jitter = "…" instead' if name == "RANDOM_DELAY" else "")]
+        elif _VARIABLE.fullmatch(name) is None or name.startswith("PEERCRON_"):
+            return _cannot(number, f"a job cannot have a variable with the name {name!r}")
+        else:
+            self.env[name] = value
+        if name == "TZ" and value != (zone := self.timezone or self.options.timezone):
+            notes.append(f"only the commands see TZ, as under cron; the schedules are in {zone}")
+        return Line(number, Result.ENVIRONMENT, notes=tuple(notes), refused=setting.bare)
+
+    def _set_timezone(self, setting: Setting) -> Line:
+        problem = check(CronTrigger("0 0 * * *", setting.value or "UTC"))
+        self.wrong_timezone = setting.number if problem else 0
+        if problem:
+            return _cannot(setting.number, f"CRON_TZ: {problem.removeprefix('timezone: ')}")
+        self.timezone = setting.value
+        note = "the lines below use this time zone; Debian's cron ignores CRON_TZ and uses the machine's zone"
+        return Line(setting.number, Result.ENVIRONMENT, notes=(note,), refused=setting.bare)
+
+    # Methods for lines with a command.
+
+    def _entry(self, entry: Entry) -> Line:
+        schedule = read_schedule(entry.schedule)
+        if schedule.problem:
+            return _cannot(entry.number, schedule.problem, refused=schedule.refused)
+        if schedule.never:
+            return Line(entry.number, Result.NEVER, notes=("no date matches its schedule, so cron never starts it",))
+        if self.wrong_timezone:
+            return _cannot(entry.number, f"its time zone is not known; correct CRON_TZ in line {self.wrong_timezone}")
+        command = command_of(entry, self.env.get("SHELL", ""))
+        if not command.text:
+            return _cannot(entry.number, "there is no command before the %")
+        differences = [*command.differences]
+        if entry.quiet:
+            differences.append("the - at the start keeps cron from logging the command; peercron records every run")
+        table = self._table(entry, schedule.expression, command)
+        try:
+            read_job(table)
+        except ConfigError as error:
+            return _cannot(entry.number, *map(str, error.problems))
+        self.jobs.append(table)
+        result = Result.DIFFERS if differences else Result.IMPORTED
+        notes = (*differences, *schedule.remarks, *command.remarks)
+        return Line(entry.number, result, table["name"], notes, refused=entry.quiet, command=command.text)
+
+    def _table(self, entry: Entry, schedule: str, command: CommandText) -> dict[str, Any]:
+        options, home = self.options, self.env.get("HOME", "")
+        table: dict[str, Any] = {"name": self._name(entry)}
+        if options.namespace != "default":
+            table["namespace"] = options.namespace
+        table["schedule"] = schedule
+        if (zone := self.timezone or options.timezone) != "UTC":
+            table["timezone"] = zone
+        table |= command.task
+        if self.env:
+            table["env"] = dict(self.env)
+        if user := entry.user or options.user:
+            table["user"] = user
+        if home.startswith("/"):
+            table["cwd"] = home
+        table |= {key: text for key in ("mailto", "mailfrom") if (text := self.env.get(key.upper(), ""))}
+        if options.workers:
+            table["workers"] = list(options.workers)
+        if options.on_all:
+            table["mode"] = "parallel"
+        if options.nodes:
+            table["nodes"] = list(options.nodes)
+        # Cron starts a command even if its previous run is still active.
+        return table | {"overlap": "allow"}
+
+    def _name(self, entry: Entry) -> str:
+        """Derive a job name from the host, the user and the line. Duplicate lines get a suffix such as "-2"."""
+        command, options = entry.command.strip(), self.options
+        program, _, rest = command.partition(" ")
+        words = re.sub(r"[^A-Za-z0-9]+", "-", f"{program.rpartition('/')[2]} {rest}")
+        slug = words.strip("-").lower()[:SLUG_LENGTH_MAX].strip("-") or "line"
+        source = (options.host, options.user) if options.host else ()
+        content = "\n".join((*source, entry.schedule, entry.user, command)).encode("utf-8", "surrogatepass")
+        name = f"{slug}-{blake2b(content, digest_size=3).hexdigest()}"
+        self.names[name] = self.names.get(name, 0) + 1
+        return name if self.names[name] == 1 else f"{name}-{self.names[name]}"
+
+
+def _notes_on_value(setting: Setting) -> list[str]:
+    """Return notes on effects that the writer of a setting may not have intended."""
+    notes = []
+    if setting.bare:
+        notes.append(f'Debian\'s cron refuses a setting without a value; write {setting.name}=""')
+    if found := _REFERENCE.search(setting.value):
+        advice = "; write the full list of folders" if setting.name == "PATH" else ""
+        notes.append(f"cron does not replace {found[0]} in a setting, so the commands see it as written{advice}")
+    if " #" in setting.value:
+        notes.append("the text after # is part of the value, as under cron; put comments on lines of their own")
+    return notes
+
+
+def _cannot(number: int, *notes: str, refused: bool = False) -> Line:
+    return Line(number, Result.CANNOT, notes=notes, refused=refused)

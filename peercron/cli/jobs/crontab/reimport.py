@@ -1,0 +1,179 @@
+"""Compares the jobs of a crontab with those of earlier imports, so that a re-import does not duplicate them.
+
+The `owner` field of an imported job names the host, the user and the file. In release 0.2.0 the owner was only the path
+from the command line. So two hosts with the same path had the same owner, and each import deleted the jobs of the other
+host.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from hashlib import blake2b
+from pathlib import PurePath
+from typing import Any
+
+from peercron.cli.jobs.crontab.tasks import WAIT_FOR_ALL
+from peercron.core.limits import NAME_LENGTH_MAX
+
+Row = Mapping[str, Any]
+_OLD_SCHEME = "crontab:"
+_SCHEME = "crontab://"
+_ALL = "all:"
+#: A character that Kubernetes may use in a random name. It is never a vowel, so that the names contain no words.
+_RANDOM = "[bcdfghjklmnpqrstvwxz2456789]"
+#: Host names that Docker and Kubernetes make up. The next container of the same service has another name.
+_OF_CONTAINER = re.compile(rf"[0-9a-f]{{12}}|.+-{_RANDOM}{{8,10}}-{_RANDOM}{{5}}")
+
+
+def host_for_all(groups: Sequence[str]) -> str:
+    """Return what stands for the host of a crontab that all workers of these groups have, or else all members.
+
+    An import from any of these hosts then changes the same jobs. No real host has such a name.
+
+    >>> host_for_all(["web", "db"]), host_for_all([])
+    ('all:db,web', 'all:')
+    """
+    return _ALL + ",".join(sorted(set(groups)))
+
+
+def hosts_in_words(host: str) -> str:
+    """Name the host or the hosts of a `Source` in a sentence.
+
+    >>> hosts_in_words("web1"), hosts_in_words("all:db,web"), hosts_in_words("all:")
+    ('web1', 'each worker of db, web', 'each member')
+    """
+    if not host.startswith(_ALL):
+        return host
+    groups = host.removeprefix(_ALL).replace(",", ", ")
+    return f"each worker of {groups}" if groups else "each member"
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """Where a crontab comes from."""
+
+    host: str
+    #: Empty for a crontab of the system, and if the user is not known.
+    user: str
+    #: An absolute path, or "-" for standard input.
+    path: str
+
+    @property
+    def is_of_all(self) -> bool:
+        """Whether many hosts have this crontab; see `host_for_all`."""
+        return self.host.startswith(_ALL)
+
+    @property
+    def owner(self) -> str:
+        """Return the value of the `owner` field for the jobs that are imported from this crontab.
+
+        >>> Source("web1", "ann", "/root/ann.crontab").owner
+        'crontab://ann@web1/root/ann.crontab'
+        """
+        head = f"{_SCHEME}{self.user}{'@' * bool(self.user)}{self.host}/"
+        path = self.path.removeprefix("/")
+        if len(head + path) > NAME_LENGTH_MAX:
+            digest = blake2b(self.path.encode("utf-8", "surrogatepass"), digest_size=8).hexdigest()
+            path = f"{digest}/{path[-max(0, NAME_LENGTH_MAX - len(head) - len(digest) - 1) :]}"
+        return (head + path)[:NAME_LENGTH_MAX]
+
+    def may_have_had(self, owner: str) -> bool:
+        """Return whether `owner` may be a former value of `self.owner`, written by an earlier import of this file.
+
+        The value differs if that import used release 0.2.0, or ran in a container with another host name.
+        """
+        if owner.startswith(_SCHEME):
+            host = self.other_host(owner)
+            return bool(host and _OF_CONTAINER.fullmatch(host) and _OF_CONTAINER.fullmatch(self.host))
+        if not owner.startswith(_OLD_SCHEME):
+            return False
+        typed = PurePath(owner.removeprefix(_OLD_SCHEME))
+        own = PurePath(self.path)
+        return typed == own if typed.is_absolute() else typed.name == own.name
+
+    def other_host(self, owner: str) -> str:
+        """If `owner` names the same user and path as this source but another host, return that host. Else return ""."""
+        host = owner.removeprefix(_SCHEME).partition("/")[0].rpartition("@")[2]
+        return host if host != self.host and replace(self, host=host).owner == owner else ""
+
+
+@dataclass(frozen=True, slots=True)
+class Adoption:
+    """The jobs of a crontab, ready for the import. A job from an earlier import keeps its name."""
+
+    jobs: tuple[dict[str, Any], ...]
+    #: Job key -> previous owner, for the jobs whose owner this import changes.
+    taken_over: Mapping[str, str]
+    #: Keys of existing jobs whose lines are no longer in the file.
+    gone: tuple[str, ...]
+    #: Keys of jobs that match no line of the file, but may come from an earlier import of it. The import does not
+    #: change them, because they may also come from the crontab of another host or user.
+    left_alone: tuple[str, ...]
+    #: Other hosts from which a crontab with the same path and user was imported.
+    other_hosts: tuple[str, ...] = ()
+
+
+def adopt(jobs: Sequence[dict[str, Any]], existing: Sequence[Row], source: Source, owner: str) -> Adoption:
+    """Match the jobs of a crontab with the jobs of earlier imports, and give each matched job its existing name.
+
+    The import finds the existing job by its unchanged line, or else by the same user and command. It searches only jobs
+    that may come from an earlier import of the same file. With its old name, a job keeps its history and its paused
+    state, even if its schedule or a setting changes.
+    """
+    nodes = next((job.get("nodes") for job in jobs), None)
+    earlier = {
+        row["key"]: row
+        for row in existing
+        if row.get("owner") == owner or (source.may_have_had(row.get("owner", "")) and _may_run_on(row, nodes))
+    }
+    # First match by name. An unchanged line yields the same job name as before, even if a setting such as SHELL has
+    # changed. `pop` removes each matched job from `earlier`, so that a changed line cannot match it too.
+    found = {n: earlier.pop(key_of(job)) for n, job in enumerate(jobs) if key_of(job) in earlier}
+    by_work: dict[_Work, list[Row]] = {}
+    for row in earlier.values():
+        by_work.setdefault(_work(row), []).append(row)
+    for key in ("schedule", None):
+        for n, job in enumerate(jobs):
+            rows = by_work.get(_work(job), []) if n not in found else []
+            same = [row for row in rows if key is None or row.get(key) == job.get(key)]
+            if same:
+                found[n] = same[0]
+                rows.remove(same[0])
+    named = tuple(job | {"name": found[n]["name"]} if n in found else job for n, job in enumerate(jobs))
+    # If a job of this crontab has the name of an existing job from another file, this import takes that job over.
+    owners = {row["key"]: row.get("owner", "") for row in existing}
+    left = [row for rows in by_work.values() for row in rows]
+    hosts = {source.other_host(row.get("owner", "")) for row in existing}
+    return Adoption(
+        named,
+        {key: owners[key] for key in map(key_of, named) if owners.get(key, owner) != owner},
+        gone=tuple(row["key"] for row in left if row.get("owner") == owner),
+        left_alone=tuple(row["key"] for row in left if row.get("owner") != owner),
+        other_hosts=tuple(sorted(hosts - {""})),
+    )
+
+
+def key_of(job: Row) -> str:
+    return f"{job.get('namespace', 'default')}/{job['name']}"
+
+
+def _may_run_on(row: Row, nodes: list[str] | None) -> bool:
+    """Return whether the existing job has the same list of nodes as the import, or one of the two has no such list.
+
+    A job with a different list comes from another host's crontab.
+    """
+    return not nodes or row.get("nodes", nodes) == nodes
+
+
+#: Namespace, user and command of a job. A re-import uses these values to find the existing job of a changed line.
+_Work = tuple[str, str, str]
+
+
+def _work(job: Row) -> _Work:
+    command = job["shell"] if "shell" in job else "\0".join(job.get("command", ()))
+    # Release 0.2.0 wrote backslashes and blanks differently, and did not wait for background processes. Ignore these
+    # differences, so that a job from an import by 0.2.0 is found again.
+    command = " ".join(command.replace(WAIT_FOR_ALL, "").replace("\\\\", "\\").split())
+    return job.get("namespace", "default"), job.get("user", ""), command

@@ -1,0 +1,103 @@
+"""Turns the command of a crontab line into the task of a job, and lists the differences in behaviour."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from pathlib import PurePath
+from typing import Any
+
+from peercron.cli.jobs.crontab.entries import Entry
+from peercron.system.text.remote_commands import note_on_remote_work
+
+DEFAULT_SHELL = "/bin/sh"
+#: Shells with the syntax of sh. The conversion adds code such as WAIT_FOR_ALL only to commands of these shells.
+_SH_LIKE = ("sh", "ash", "bash", "dash", "ksh", "mksh", "zsh")
+#: Makes a run wait for the processes that its command has started in the background.
+WAIT_FOR_ALL = "\ncode=$?; wait; exit $code"
+#: Maximum length of a command. Debian's cron refuses longer ones.
+_BYTES_MAX = 998
+#: Matches commands that exit but leave a process running: programs such as nohup, and subshells such as `(sync &)`.
+_LEAVES_PROCESSES = re.compile(
+    r"(?:^|[\s;&|(/])"
+    r"(?:nohup|setsid|disown|daemonize|start-stop-daemon|screen\s+-d|tmux\s+new|(?:service\s+|init\.d/)\S+\s+(?:re)?start)\b"
+    r"|(?<!&)&\s*\)"
+)
+#: Characters that word processors write instead of plain quotes, dashes and spaces.
+_TYPOGRAPHIC = re.compile("[\N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}]|(?:^|\\s)[“”„«‘’‚–—](?=\\S)")
+#: Splits a shell command into tokens. The named groups match the tokens that can start a background process: `&` and,
+#: in some shells, `&>`.
+_PARTS = re.compile(
+    r"""\\.|'[^']*'|"(?:[^"\\]|\\.)*"|(?<![^\s;&|()])#.*|[<>]&|&&|\|&|(?P<redirection>&>)|(?P<background>&)|."""
+)
+#: Shells in which `&>` redirects all output. Other shells, such as Debian's sh, read it as `&` followed by `>`.
+_REDIRECT_ALL = ("bash", "fish", "mksh", "zsh")
+
+
+@dataclass(frozen=True, slots=True)
+class CommandText:
+    #: The command as cron passes it to the shell, or "" if the line has no command.
+    text: str
+    #: The part of the job that says what to run, such as {"shell": "sync"}.
+    task: dict[str, Any]
+    #: How the job differs from what cron does.
+    differences: tuple[str, ...] = ()
+    #: Warnings that the command may not work as its writer intended, or that some versions of cron refuse it.
+    remarks: tuple[str, ...] = ()
+
+
+def command_of(entry: Entry, shell: str) -> CommandText:
+    """Return the task for an entry. `shell` is the value of SHELL in the crontab, or "" if it is not set."""
+    text, stdin = entry.command_and_input
+    shell, script, differences = shell or DEFAULT_SHELL, text, []
+    like_sh = PurePath(shell).name in _SH_LIKE
+    leaves_processes = _LEAVES_PROCESSES.search(text) is not None
+    if starts_background(text, shell):
+        if like_sh and not leaves_processes:
+            script = f"{text}{WAIT_FOR_ALL}"
+            differences.append("the run also waits for processes that the command starts with &")
+        leaves_processes |= not like_sh
+    if entry.carriage_return:
+        differences.append("the carriage return at the end of the line is removed; cron passes it to the command")
+    if stdin:
+        differences.append("the text after the % is piped into the command; write \\% for a plain %")
+    task = _task(script, stdin, shell, like_sh=like_sh)
+    if leaves_processes:
+        task["background"] = "keep"
+    return CommandText(text, task, tuple(differences), _remarks(entry))
+
+
+def _task(script: str, stdin: str, shell: str, *, like_sh: bool) -> dict[str, Any]:
+    if stdin and not like_sh:
+        return {"command": [DEFAULT_SHELL, "-c", 'printf "%s" "$1" | "$2" -c "$3"', "sh", stdin, shell, script]}
+    if stdin:
+        script = f"printf '%s' {_quote(stdin)} | {{ {script}\n}}"
+    return {"shell": script} if shell == DEFAULT_SHELL else {"command": [shell, "-c", script]}
+
+
+def starts_background(command: str, shell: str = DEFAULT_SHELL) -> bool:
+    """Return whether a command has an & that starts a process in the background.
+
+    >>> starts_background("sync &"), starts_background("sync 2>&1 && echo '&'")
+    (True, False)
+    """
+    operators = {part.lastgroup for part in _PARTS.finditer(command)}
+    return "background" in operators or ("redirection" in operators and PurePath(shell).name not in _REDIRECT_ALL)
+
+
+def _remarks(entry: Entry) -> tuple[str, ...]:
+    remarks = []
+    if "\\\\" in entry.command.partition("%")[0]:
+        remarks.append(r"\\ becomes \, as in Debian's cron; other versions of cron keep both backslashes")
+    if found := _TYPOGRAPHIC.search(entry.command):
+        character = f"U+{ord(found[0][-1]):04X} ({found[0][-1]})"
+        remarks.append(f"{character} is an ordinary character for the shell, not a quote, dash or blank")
+    if len(entry.command.encode("utf-8", "surrogatepass")) > _BYTES_MAX:
+        remarks.append(f"Debian's cron refuses commands of more than {_BYTES_MAX} bytes")
+    if note := note_on_remote_work(entry.command_and_input[0]):
+        remarks.append(note)
+    return tuple(remarks)
+
+
+def _quote(text: str) -> str:
+    return "'" + text.replace("'", "'\"'\"'") + "'"

@@ -1,0 +1,42 @@
+"""peercron pool: limit how many runs of several jobs are active at the same time."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from peercron.cli.administration.completion import named
+from peercron.cli.named_row_commands import table_group
+from peercron.cli.options import common, options_of
+from peercron.cli.output import Column, print_record
+from peercron.client.request_encoding import checked_name
+
+if TYPE_CHECKING:
+    from peercron.formats.api.pools_and_calendars import Pool
+
+_COLUMNS: tuple[Column[Pool], ...] = (
+    Column("SIZE", lambda row: str(row["size"])),
+    Column("USED", lambda row: str(row["used"])),
+    Column("WAITING", lambda row: str(len(row["waiting"])), priority=1),
+    Column("NEXT", lambda row: row["waiting"][0] if row["waiting"] else "–", wide=True),
+)
+pool = table_group(
+    "pool",
+    "Manage pools. A pool limits how many runs of its jobs are active at the same time, on all nodes together. Further "
+    'runs wait in the pool\'s queue. To add a job to a pool, set pool = "NAME" in the job.',
+    _COLUMNS,
+)
+
+
+@pool.command("set")
+@named("name")
+@click.argument("size", type=click.IntRange(0))
+@common()
+def set_pool(name: str, size: int) -> None:
+    """Create a pool, or change its size. With size 0 no run of the pool starts."""
+    from peercron.formats.api import pools_and_calendars as api
+
+    options, body = options_of(), api.PoolBody(size)
+    row = options.call(api.PUT_POOL, body, {"name": checked_name("pool", name)})
+    print_record(options, row, [("pool", f"{name}: {row['used']} of {row['size']} used")])

@@ -1,0 +1,98 @@
+"""peercron alert: lists open problems, silences alerts, and chooses the channels for alerts about the cluster."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from peercron.cli.errors import DEGRADED, OK
+from peercron.cli.options import common, duration, options_of
+from peercron.cli.output import Column, format_instant, print_message, print_record, print_rows, short_name
+from peercron.cli.terminal.job_output import plain_reason
+
+if TYPE_CHECKING:
+    from peercron.formats.api.alerts import Alert, AlertList
+
+
+@click.group()
+def alert() -> None:
+    """Show open problems, and choose who is alerted.
+
+    To choose the channels for alerts about a job, set the key `notify` of that job.
+    """
+
+
+@alert.command("list")
+@common()
+def list_alerts() -> int:
+    """List the open problems, the oldest first. Exit code 5 if there are any."""
+    options = options_of()
+    answer: AlertList = options.get("/v1/alerts")
+    alerts = answer["alerts"]
+    columns: tuple[Column[Alert], ...] = (
+        Column("PROBLEM", lambda row: row["problem"].replace("_", " ")),
+        Column("OF", lambda row: short_name(row["subject"])),
+        Column("SINCE", lambda row: format_instant(row["since"], options), priority=1),
+        Column("TIMES", lambda row: str(row["count"]), priority=3),
+        Column(
+            "TOLD",
+            lambda row: ",".join([*row["told"], *[f"{name} soon" for name in row["waiting"]]]) or "nobody",
+            priority=2,
+        ),
+        Column("WHY", _why, below=True),
+        Column("RUN", lambda row: row["run"] or "–", wide=True),
+    )
+    print_rows(options, alerts, columns, name="subject")
+    for silence in answer["silences"] if options.for_people else ():
+        why = f": {silence['why']}" if silence["why"] else ""
+        print_message(options, f"silent until {format_instant(silence['until'], options)}: {silence['pattern']}{why}")
+    if options.for_people:
+        print_message(options, f"alerts about the cluster go to {', '.join(answer['cluster']) or 'nobody'}")
+    return DEGRADED if alerts else OK
+
+
+def _why(row: Alert) -> str:
+    return plain_reason(": ".join(filter(None, [row["reason"], row.get("last_line")]))) or "–"
+
+
+@alert.command()
+@click.argument("pattern")
+@duration("--for", "for_", default="1h", help="Duration of the silence. 0s ends it now.  [default: 1h]")
+@click.option("--why", default="", metavar="TEXT", help="Reason for the silence. `alert list` shows it.")
+@common()
+def silence(pattern: str, for_: float, why: str) -> None:
+    """Send no alerts about some jobs, nodes or queues for a while.
+
+    PATTERN is the name of a job, node or queue, in which * stands for any text. When the silence ends, alerts are
+    sent for the open problems that have not been reported yet.
+    """
+    from peercron.formats.api import alerts as api
+
+    options = options_of()
+    answer = options.call(api.SILENCE, api.SilenceBody(pattern, for_, why))
+    print_record(options, answer, (), name="pattern")
+    until = answer["until"]
+    state = f"silent until {format_instant(until, options)}" if until else "no longer silent"
+    print_message(options, f"{state}: {pattern}")
+
+
+@alert.command()
+@click.argument("what", type=click.Choice(["cluster"]))
+@click.argument("channels", nargs=-1, metavar="[CHANNEL]…")
+@common()
+def route(what: str, channels: tuple[str, ...]) -> None:
+    """Choose the channels for alerts about the cluster itself.
+
+    These alerts report problems such as lost nodes. If you give no CHANNEL, they are not sent. `alert list` shows the
+    chosen channels.
+    """
+    from peercron.formats.api import alerts as api
+
+    options = options_of()
+    answer = options.call(api.ROUTE, api.ChannelNamesBody(list(channels)))
+    if options.output == "name":
+        print_rows(options, [{"name": name} for name in answer["channels"]], ())
+    else:
+        print_record(options, answer, ())
+    print_message(options, f"alerts about the cluster go to {', '.join(answer['channels']) or 'nobody'}")

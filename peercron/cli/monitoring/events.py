@@ -1,0 +1,127 @@
+"""peercron events and peercron event: read the events of the cluster, and emit events that start jobs."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, cast
+
+import click
+
+from peercron.cli.administration.completion import named
+from peercron.cli.options import Options, common, name_and_value, options_of
+from peercron.cli.output import print_line, print_message, print_record, to_yaml
+from peercron.cli.resumed_streams import follow, read_rows
+from peercron.errors import Compacted
+from peercron.units import counted
+
+if TYPE_CHECKING:
+    from peercron.formats.api.streams import EventView
+
+PATH = "/v1/events"
+#: --follow prints this many past events before the new ones, unless --last or --from is given.
+LAST_DEFAULT = 10
+#: Event keys that are left out of the details. They have their own columns, except `reason_code`, which only repeats
+#: `reason`.
+_HIDDEN_KEYS = ("id", "at", "kind", "what", "name", "reason_code")
+
+
+@click.command()
+@click.option("-f", "--follow", "following", is_flag=True, help="Keep printing new events until Ctrl-C.")
+@click.option(
+    "-n",
+    "--last",
+    type=click.IntRange(0),
+    metavar="N",
+    help="Start with the last N events.  [default: all, or 10 with -f]",
+)
+@click.option("--from", "after", metavar="ID", help="Start after the event with this id.")
+@click.option(
+    "--kind",
+    "kinds",
+    multiple=True,
+    metavar="KIND",
+    help="Only events of this kind, like job, run, member or audit (who changed what). Repeatable.",
+)
+@click.option("--name", default="", help="Only events about the job, node or other object with this name.")
+@common()
+def events(following: bool, last: int | None, after: str | None, kinds: tuple[str, ...], name: str) -> None:
+    """Show what has happened in the cluster.
+
+    Prints one line for each event. A node keeps about the last 10,000 events, and may have fewer after a restart. An
+    event has the same id on all nodes. If a node fails, -f continues with the next node in --addr.
+    """
+    options = options_of()
+    params = {"kind": ",".join(kinds), "name": name} | options.read_params
+    start = {} if after is None else {"from": after}
+    if after is None and (last is not None or following):
+        start = {"last": str(LAST_DEFAULT if last is None else last)}
+    rows = _follow(options, params, start) if following else _past(options, params | start)
+    for event in rows:
+        if "kind" in event:  # the other rows are positions of the stream
+            _print_event(options, cast("EventView", event))
+
+
+def _past(options: Options, params: dict[str, str]) -> Iterator[dict[str, Any]]:
+    return read_rows(options.connection(), PATH, params | {"follow": "0"})
+
+
+def _follow(options: Options, params: dict[str, str], start: dict[str, str]) -> Iterator[dict[str, Any]]:
+    """Yield events forever. If the node has already discarded some, warn on stderr and continue after the gap."""
+    connection = options.connection()
+    while True:
+        try:
+            yield from follow(connection, PATH, params, start, lambda row: row.get("id"))
+        except Compacted as gap:
+            start = {"from": str(gap.index)}
+            print_line(
+                f"peercron: events are missing here, because the node no longer keeps those up to id {gap.index}",
+                err=True,
+            )
+
+
+def _print_event(options: Options, event: EventView) -> None:
+    match options.output:
+        case "json" | "jsonl":
+            click.echo(json.dumps(event))
+        case "yaml":
+            click.echo(f"---\n{to_yaml(event)}")
+        case "name":
+            click.echo(event["id"])
+        case form:
+            details = "  ".join(
+                f"{key}={value}" for key, value in event.items() if key not in _HIDDEN_KEYS and value != ""
+            )
+            event_id = f"{event['id'] or '–':<12}  " if form == "wide" else ""
+            what = f"{event['kind']} {event['what']}"
+            print_line(f"{event_id}{event['at'] or '–':<24}  {what:<18}  {event['name']}  {details}".rstrip())
+
+
+@click.group()
+def event() -> None:
+    """Emit events that start jobs. Write NAME as namespace/name; the namespace "default" can be left out."""
+
+
+@event.command()
+@named("name")
+@click.option(
+    "--param", "params", multiple=True, metavar="NAME=VALUE", help="Parameter for the runs that start. Repeatable."
+)
+@common()
+def emit(name: str, params: tuple[str, ...]) -> None:
+    """Emit the event NAME. It starts the jobs with on = {event = "NAME"}.
+
+    Paused jobs do not start. The overlap policy of each job applies.
+    """
+    from peercron.client.request_encoding import checked_name
+    from peercron.formats.api.external_triggers import EMIT_EVENT
+    from peercron.formats.api.jobs import RunBody
+
+    options = options_of()
+    body = RunBody(dict(name_and_value(text, "--param") for text in params))
+    answer = options.call(EMIT_EVENT, body, {"name": checked_name("event", name)})
+    if not options.for_people:
+        print_record(options, answer, (), name="event")
+    print_message(options, f"event {answer['event']} reached {counted(answer['jobs'], 'job')}")
+    for skipped in answer.get("skipped", ()):
+        print_message(options, f"job {skipped['job']} got no run: {skipped['reason']}")

@@ -1,0 +1,110 @@
+"""peercron report: what has happened since last evening, and how to repair what went wrong."""
+
+from __future__ import annotations
+
+from datetime import datetime, time, timedelta
+from typing import TYPE_CHECKING
+
+import click
+
+from peercron.cli.errors import DEGRADED, OK
+from peercron.cli.monitoring.history.ended_runs import print_missing
+from peercron.cli.monitoring.history.since_option import instant_text, local_now, since_option
+from peercron.cli.options import Options, common, options_of
+from peercron.cli.output import Column, print_message, print_record, print_rows, print_table, short_name
+from peercron.cli.terminal.job_output import plain_reason
+from peercron.errors import PeercronError
+from peercron.units import counted
+
+if TYPE_CHECKING:
+    from peercron.formats.api.history import Report, ReportTrouble
+    from peercron.formats.api.problems import Problems
+
+#: Without --since, the report starts at this hour of yesterday.
+EVENING = 18
+
+
+@click.command()
+@since_option(help="Start of the report: a duration (8h), a time (18:00) or a date.  [default: 18:00 of yesterday]")
+@common()
+def report(since: str | None) -> int:
+    """Show what has happened since last evening.
+
+    Prints counts first. Then come failed, missed and long runs, flows that did not reach their end, lost nodes, and
+    other open problems. The last column suggests a command, if one can help.
+    Exit codes: 0 fine, 5 something is wrong.
+    """
+    options, now = options_of(), local_now()
+    answer: Report = options.get("/v1/report", since=since or instant_text(_yesterday_evening(now)))
+    troubles = answer["troubles"]
+    if options.for_people:
+        print_message(options, _summary(answer, now))
+        if troubles:
+            print_table(options, (troubles,), _columns(now))
+        if sum(row["what"] == "failed" and row["wrong"] for row in troubles) > 1:
+            for line in _shared_errors(options, answer["since"]):
+                print_message(options, line)
+        if answer["more"]:
+            print_message(
+                options,
+                "More slots failed or got no run. To see all of them: "
+                "peercron run list --state failed,timed_out,lost,missed,skipped --since …",
+            )
+    elif options.output in ("jsonl", "name"):
+        print_rows(options, troubles, ())
+    else:
+        print_record(options, answer, ())
+    print_missing(answer["missing"], options)
+    return DEGRADED if answer["wrong"] else OK
+
+
+def _columns(now: datetime) -> tuple[Column[ReportTrouble], ...]:
+    return (
+        Column("WHAT", lambda row: row["what"].replace("_", " ")),
+        Column("NAME", lambda row: short_name(row["name"])),
+        Column("AT", lambda row: local_text(row["at"], now), priority=1),
+        Column("WHY", lambda row: plain_reason(_why(row)), below=True),
+        Column("TO REPAIR IT", lambda row: row["command"] or "–", below=True),
+    )
+
+
+def _shared_errors(options: Options, since: str) -> list[str]:
+    """Return a line for each error with which several jobs are failing."""
+    try:
+        found: Problems = options.get("/v1/problems", since=since)
+    except PeercronError:  # a node of release 0.3.0 cannot tell, and the table is complete without these lines
+        return []
+    lines = []
+    for problem in found["problems"]:
+        if problem["job_count"] > 1 and problem["last_line"]:
+            names = [short_name(job["key"]) for job in problem["jobs"]]
+            named = ", ".join(names) + ", …" * (len(names) < problem["job_count"])
+            error = plain_reason(problem["last_line"])
+            lines.append(f"{problem['job_count']} jobs ({named}) fail with the same error: {error}")
+    return lines
+
+
+def _yesterday_evening(now: datetime) -> datetime:
+    """Return 18:00 of yesterday in the time zone of this host, even if daylight saving time changed overnight."""
+    return datetime.combine(now.date() - timedelta(days=1), time(EVENING)).astimezone()
+
+
+def _summary(answer: Report, now: datetime) -> str:
+    """Return the first line of the report: how many runs ended, and how."""
+    counts = dict(answer["counts"])
+    running = counts.pop("running")
+    total = sum(counts.values())
+    parts = ", ".join(f"{count} {outcome.replace('_', ' ')}" for outcome, count in counts.items() if count)
+    runs, jobs = counted(total, "run"), counted(answer["jobs"], "job")
+    text = f"Since {local_text(answer['since'], now)}: {runs} of {jobs}" + f": {parts}" * bool(parts)
+    return text + f"; {counted(running, 'still runs', 'still run')}" * bool(running) + "."
+
+
+def _why(row: ReportTrouble) -> str:
+    return f"{row['count']} times; the last: {row['why']}" if row["count"] > 1 else row["why"]
+
+
+def local_text(instant: str, now: datetime) -> str:
+    """Format an instant as this host's local time. Includes the date only if it is 20 hours or more from `now`."""
+    at = datetime.fromisoformat(instant).astimezone()
+    return f"{at:%H:%M}" if abs(now - at) < timedelta(hours=20) else f"{at:%Y-%m-%d %H:%M}"

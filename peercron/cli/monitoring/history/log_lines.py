@@ -1,0 +1,73 @@
+"""Prints a part of a run's output: a range of lines, or the lines that have a text."""
+
+from __future__ import annotations
+
+import re
+import sys
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from peercron.cli.errors import DEGRADED, NOT_FOUND, OK
+from peercron.cli.options import Options
+from peercron.cli.output import print_data_line, print_line
+from peercron.cli.route_paths import run_path
+
+if TYPE_CHECKING:
+    from peercron.formats.api.run_logs import LogLines, LogMatches
+
+#: The number of lines that one request asks for.
+PAGE_LINES: Final = 1_000
+_RANGE: Final = re.compile(r"([1-9][0-9]{0,11})(-([1-9][0-9]{0,11})?)?")
+
+
+def line_range(text: str) -> range:
+    """Return the numbers that --lines names.
+
+    >>> line_range("38"), line_range("30-40")
+    (range(38, 39), range(30, 41))
+    """
+    if found := _RANGE.fullmatch(text):
+        last = int(found[3] or sys.maxsize - 1) if found[2] else int(found[1])
+        if numbers := range(int(found[1]), last + 1):
+            return numbers
+    raise click.BadParameter(f"{text!r}: must be like 38, 30-40 or 30-; the first line is 1", param_hint="--lines")
+
+
+def print_lines(options: Options, run_id: str, attempt: int, numbers: range) -> int:
+    """Print these lines as they were written. Return the exit code."""
+    line = numbers.start
+    while True:
+        limit = min(PAGE_LINES, numbers.stop - line)
+        page: LogLines = options.get(run_path(run_id, "/log/lines"), attempt=attempt, line=line, limit=limit)
+        if page["missing"]:
+            print_line(f"the lines cannot be counted: {page['missing']}", err=True)
+            return DEGRADED
+        if numbers.start > page["total"]:
+            print_line(f"the output has no line {numbers.start}: it ends at line {page['total']}", err=True)
+            return NOT_FOUND
+        sys.stdout.buffer.write("".join(f"{each}\n" for each in page["lines"]).encode())
+        attempt, line = page["attempt"], line + len(page["lines"])
+        if line >= numbers.stop or line > page["total"]:
+            return OK
+
+
+def print_matches(options: Options, run_id: str, attempt: int, numbers: range, text: str) -> int:
+    """Print those of these lines that have the text, each after its number. Return the exit code."""
+    line, path = numbers.start, run_path(run_id, "/log/matches")
+    while True:
+        page: LogMatches = options.get(path, attempt=attempt, text=text, line=line, limit=PAGE_LINES, excerpts=1)
+        matches = [each for each in page["lines"] if line <= each["line"] < numbers.stop]
+        for match in matches:
+            for row in match.get("text", "").split("\n"):
+                print_data_line(f"{match['line']}:{row}")
+            attempt, line = page["attempt"], match["line"] + 1
+        if page["missing"]:
+            print_line(f"incomplete: {page['missing']}; the numbers count only the lines that are known", err=True)
+            return DEGRADED
+        if len(matches) < PAGE_LINES:
+            break
+    if line == numbers.start:
+        print_line("no line has this text", err=True)
+        return NOT_FOUND
+    return OK

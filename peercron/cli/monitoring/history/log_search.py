@@ -1,0 +1,57 @@
+"""peercron logs: find text in the output of all runs."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from peercron.cli.errors import DEGRADED, NOT_FOUND, OK
+from peercron.cli.monitoring.history.since_option import since_option
+from peercron.cli.options import common, options_of
+from peercron.cli.output import Column, format_instant, print_line, print_rows, short_name, terminal_width
+from peercron.cli.terminal.job_output import plain_reason
+
+if TYPE_CHECKING:
+    from peercron.formats.api.history import FoundLine, FoundLines
+
+
+@click.group()
+def logs() -> None:
+    """Search the output of runs. `peercron job logs NAME` prints the output of a job's newest run."""
+
+
+@logs.command()
+@click.argument("text")
+@since_option(help="How far back to search: a duration like 8h, a time like 18:00, or a date.  [default: 24h]")
+@click.option("--job", metavar="NAME", help="Only jobs with this name. In 'etl-*' the * stands for any text.")
+@click.option(
+    "-n", "--count", type=click.IntRange(1, 1_000), default=100, help="Print at most this many lines.  [default: 100]"
+)
+@common()
+def grep(text: str, since: str | None, job: str | None, count: int) -> int:
+    """Find TEXT in the output of all runs.
+
+    All nodes search the outputs that they have kept. Matches are sorted by slot, newest first. TEXT is plain text, not
+    a pattern.
+
+    Exit codes: 0 found, 3 not found, 5 a node could not be searched.
+    """
+    options = options_of()
+    answer: FoundLines = options.get("/v1/logs", text=text, since=since, job=job, limit=count)
+    columns: tuple[Column[FoundLine], ...] = (
+        Column("JOB", lambda row: short_name(row["job"])),
+        Column("SLOT", lambda row: format_instant(row["scheduled_for"] or None, options), priority=1),
+        Column("NODE", lambda row: row["node"] or "–", priority=2),
+        Column("LINE", lambda row: plain_reason(row["line"]) if terminal_width(options) else row["line"], below=True),
+        Column("RUN", lambda row: row["run"], wide=True),
+    )
+    if answer["lines"] or not options.for_people:
+        print_rows(options, answer["lines"], columns, name="run")
+    else:
+        print_line("no output has this text", err=True)
+    if answer["more"]:
+        print_line("More lines match; print more with --count.", err=True)
+    for node in answer["unsearched"]:
+        print_line(f"incomplete: the outputs of node {node} could not be searched", err=True)
+    return DEGRADED if answer["unsearched"] else OK if answer["lines"] else NOT_FOUND

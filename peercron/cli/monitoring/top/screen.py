@@ -1,0 +1,306 @@
+"""Draws the screen of `peercron top`: the state of the cluster as tables that fit the terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import chain
+from typing import TYPE_CHECKING, Any
+
+from rich.console import Group, RenderableType
+from rich.table import Table
+from rich.text import Text
+
+from peercron.cli.cluster.members import COLUMNS
+from peercron.cli.cluster.workers import GROUP_COLUMNS, counts_text
+from peercron.cli.monitoring.status import health_text
+from peercron.cli.monitoring.top.job_list import HELP, HINTS, LAST_HINTS, JobList, View, cells_of, is_failing
+from peercron.cli.output import Column, R, relative_time, short_duration, short_name, style_of
+from peercron.cli.terminal.lines import width_of, wrap
+from peercron.cli.terminal.tables import Line, lay_out
+from peercron.system.text.control_characters import printable
+from peercron.system.text.credentials import shown_address
+from peercron.units import counted, parse_instant_ms
+
+if TYPE_CHECKING:
+    from peercron.formats.api.locks import LockView
+    from peercron.formats.api.members import MemberView
+    from peercron.formats.api.overview import ComingSlot, JobSummary, LiveAttempt, Overview
+    from peercron.formats.api.queues import QueueView
+    from peercron.formats.api.streams import EventView
+
+
+#: If the terminal has at least this width, tables stand side by side.
+WIDE = 100
+#: Lines above the first table: two with the status, one for a note, and a blank line.
+HEAD_LINES = 4
+#: Lines of each table besides its rows: the title and a blank line.
+TABLE_LINES = 2
+#: Maximum number of groups of workers on the screen: those with the most lost workers, and then the largest.
+GROUPS_SHOWN = 4
+#: Event fields that the column MORE omits, because other columns show them or they are of little interest.
+_HIDDEN_KEYS = ("id", "at", "kind", "what", "name", "run", "token", "reason_code")
+
+
+def draw_view(latest: tuple[str, Overview] | None, view: View, error: str, width: int, height: int) -> RenderableType:
+    """Draw the live screen. The arguments are as for `draw_to_fit`."""
+    if view.shows_keys:
+        keys = [_line(line) for key, what in HELP for line in wrap(f"{key:<9}  {what}", width, 11)]
+        return Group(_line("keys", "bold"), Text(), *keys, Text(), _line("press any key to go back", "dim"))
+    if view.shows_jobs:
+        return draw_jobs(latest, view.jobs, error, width, height)
+    return draw_to_fit(latest, error, width, height)
+
+
+def draw_to_fit(latest: tuple[str, Overview] | None, error: str, width: int, height: int) -> RenderableType:
+    """Draw the screen for a terminal of this size.
+
+    Args:
+        latest: the address that answered last, and its overview.
+        error: why the overview is outdated, or "" if it is current.
+        width: width of the terminal, in characters.
+        height: height of the terminal, in lines.
+    """
+    warning = _line(f"no new data: {error}; retrying", "bold red") if error else None
+    if latest is None:
+        return warning or Text("connecting …")
+    address, overview = latest
+    members = len(overview["status"]["members"])
+    blocks = 3 if width >= WIDE else 5
+    room = height - HEAD_LINES - (TABLE_LINES + members) - bool(error) - blocks * TABLE_LINES
+    groups = GROUPS_SHOWN
+    if workers := overview["status"].get("workers"):
+        # A low terminal gives up groups of workers first. The line with their counts stays.
+        groups = max(0, min(len(workers["groups"]), GROUPS_SHOWN, room - blocks - TABLE_LINES - 1))
+        room -= TABLE_LINES + bool(groups) + groups
+    screen = draw(address, overview, rows=max(1, room // blocks), width=width, is_live=True, groups_max=groups)
+    return Group(warning, screen) if warning is not None else screen
+
+
+def draw_jobs(
+    latest: tuple[str, Overview] | None, jobs: JobList, error: str, width: int, height: int
+) -> RenderableType:
+    """Draw the list of jobs, or the text that is shown instead of the list, for a terminal of this size."""
+    if latest is None:
+        return draw_to_fit(latest, error, width, height)
+    address, overview = latest
+    head: list[RenderableType] = _head(address, overview, width)[:1]
+    head += [_line(f"no new data: {error}; retrying", "bold red")] if error else []
+    room = max(1, height - len(head) - 3)
+    if jobs.text:
+        body: RenderableType = Group(*[_line(text) for text in jobs.text[jobs.line : jobs.line + room + 1]])
+    else:
+        body = _job_table(jobs, parse_instant_ms(overview["at"]), room, width)
+    search = f"search: {jobs.search}{'▏' if jobs.is_typing else ''}" if jobs.is_typing or jobs.search else ""
+    hints = "↑↓ scroll  q back" if jobs.text else search or _hints(width)
+    return Group(*head, Text(), body, _line(jobs.note or hints, style="dim" if not jobs.note else "bold"))
+
+
+def _hints(width: int) -> str:
+    lines = ("  ".join((*HINTS[:count], *LAST_HINTS)) for count in range(len(HINTS), 0, -1))
+    return next((line for line in lines if width_of(line) <= width), "  ".join(LAST_HINTS))
+
+
+def _line(text: str | Text, style: str = "") -> Text:
+    shown = text if isinstance(text, Text) else printable(text)
+    return Text.assemble(shown, style=style, no_wrap=True, overflow="ellipsis")
+
+
+def _texts(lines: Sequence[Line], style: str = "") -> list[Text]:
+    """Draw lines of a table: all in `style`, or without one, each cell in its own color."""
+    return [
+        Text.assemble(*((text, "" if style else style_of(cell)) for text, cell in line), style=style, overflow="fold")
+        for line in lines
+    ]
+
+
+def _job_table(jobs: JobList, at_ms: int, room: int, width: int) -> Group:
+    """Draw the jobs around the selected one, in at most `room` lines below the titles."""
+    found, place = jobs.found, jobs.place()
+    first = max(0, min(place - room // 2, len(found) - room))
+    columns: tuple[Column[JobSummary], ...] = (
+        Column(f"{len(found)} JOBS", lambda row: cells_of(row, at_ms)[0]),
+        Column("NEXT", lambda row: cells_of(row, at_ms)[1], priority=1),
+        Column("LAST RUNS", lambda row: cells_of(row, at_ms)[2], priority=2),
+        Column("LAST", lambda row: cells_of(row, at_ms)[3], min_width=18),
+    )
+    near = found[first : first + room]
+    cells = [[printable(column.text(row)) for column in columns] for row in near]
+    layout = lay_out(columns, cells, width)
+    rows = [
+        _texts(layout.lines(texts), "reverse" if n == place else "red" if is_failing(row) else "none")
+        for n, (row, texts) in enumerate(zip(near, cells, strict=True), first)
+    ]
+    # A long name takes a second line. Give up the rows that are farthest from the selected one.
+    while len(rows) > 1 and sum(_height(row, width) for row in rows) > room:
+        is_top = place - first > first + len(rows) - 1 - place
+        rows.pop(0 if is_top else -1)
+        first += is_top
+    return Group(*_texts(layout.titles(), "dim"), *chain.from_iterable(rows))
+
+
+def _height(lines: Sequence[Text], width: int) -> int:
+    return sum(max(1, -(-line.cell_len // width)) for line in lines)
+
+
+def draw(
+    address: str,
+    overview: Overview,
+    *,
+    rows: int,
+    width: int = 0,
+    is_live: bool = False,
+    groups_max: int = GROUPS_SHOWN,
+) -> RenderableType:
+    """Draw the header, and tables of at most `rows` rows. `width` is that of the terminal, or 0 if there is none.
+
+    On a live screen, `rows` counts lines, and the tables are drawn side by side if `width` >= WIDE.
+    """
+    is_wide = is_live and width >= WIDE
+    left, right = (width * 3 // 5 - 2, width * 2 // 5 - 2) if is_wide else (width, width)
+
+    def table(title: str, columns: Sequence[Column[R]], shown: Sequence[R], room: int) -> RenderableType:
+        return _table(title, columns, shown[:rows], room, rows if is_live else None)
+
+    at_ms, counts = parse_instant_ms(overview["at"]), overview["counts"]
+    tables = [
+        table(f"runs  {counts['runs']}, {counts['waiting']} of them waiting", _runs(at_ms), overview["runs"], left),
+        table(f"next slots of {counted(counts['jobs'], 'job')}", _next_slots(at_ms), overview["coming"], right),
+        table(f"queues  {counts['queues']}, {counted(counts['items'], 'item')}", _QUEUES, overview["queues"], left),
+        table(f"locks  {counts['locks']}, {counts['waiters']} waiting", _locks(at_ms), overview["locks"], right),
+        table("events", _EVENTS, overview["events"][::-1], width),
+    ]
+    if is_wide:
+        tables = [_side_by_side(tables[0], tables[1]), _side_by_side(tables[2], tables[3]), tables[4]]
+    parts: list[RenderableType] = [*_head(address, overview, width), _members(overview["status"]["members"], width)]
+    if workers := overview["status"].get("workers"):
+        groups = sorted(workers["groups"], key=lambda group: (-group["lost"], -group["total"]))
+        counts_line = f"workers  {counts_text(workers['counts'])}, in {counted(workers['group_count'], 'group')}"
+        parts += [Text(), _line(counts_line, "bold")]
+        parts += [_table("", GROUP_COLUMNS, groups[:groups_max], width)] if groups_max else []
+    for each in tables:
+        parts += [Text(), each]
+    return Group(*parts)
+
+
+def _head(address: str, overview: Overview, width: int) -> list[RenderableType]:
+    status = overview["status"]
+    health = health_text(status) if status.get("healthy") or status["leader"] else "no leader"
+    leader, term = f"   leader {status['leader'] or '–'}", f"   term {status.get('term', '–')}"
+    quorum = f"   quorum {status.get('quorum', '–')} of {status.get('voters', '–')}"
+    survives = f"   survives {status.get('survives', '–')}"
+    paused = "   paused" if status.get("paused") else ""
+    for details in (leader + term + quorum + survives, leader + quorum + survives, leader + survives, leader, ""):
+        summary = Text.assemble(
+            (f"{status['cluster']}  ", "bold"), (health, style_of(health)), details, (paused, "yellow")
+        )
+        if not width or summary.cell_len <= width:
+            break
+    seen = f"as seen by {shown_address(address)} at {overview['at']}"
+    if width and width_of(seen) > width:
+        seen = f"as seen by {shown_address(address)} at {overview['at'][11:19]}Z"
+    notes = [f"note: {printable(each)}" for each in status.get("notes", ())]
+    lines = [line for note in notes for line in wrap(note, width)] if width else notes
+    return [summary, Text(seen, style="dim"), *(_line(line, "yellow") for line in lines), Text()]
+
+
+def _members(members: Sequence[MemberView], width: int) -> RenderableType:
+    shown = ("NODE", "DC", "ROLE", "STATE", "BEHIND", "RTT", "CLOCK", "RUNNING", "VERSION")
+    columns: list[Any] = [column for column in COLUMNS if column.title in shown]
+    return _table("", columns, members, width)
+
+
+def _table(
+    title: str, columns: Sequence[Column[R]], rows: Sequence[R], width: int, lines_max: int | None = None
+) -> RenderableType:
+    """Draw a table within `width` cells. Rows that end after `lines_max` lines are left out, except for the first."""
+    if not width:
+        return _table_for_pipe(title, columns, rows)
+    columns = (replace(columns[0], title=title or columns[0].title), *columns[1:])
+    cells = [[printable(column.text(row)) for column in columns] for row in rows]
+    layout = lay_out(columns, cells, width)
+    lines: list[Text] = []
+    for row in cells:
+        more = _texts(layout.lines(row))
+        if lines and lines_max is not None and _height(lines + more, width) > lines_max:
+            break
+        lines += more
+    titles = _texts(layout.titles(), "dim")
+    titles[0].stylize("bold not dim", 0, len(columns[0].title))
+    return Group(*titles, *lines)
+
+
+def _table_for_pipe(title: str, columns: Sequence[Column[R]], rows: Sequence[R]) -> Table:
+    table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="dim", title_justify="left")
+    for place, name in enumerate(column.title for column in columns):
+        # The title of the table replaces the title of its first column.
+        table.add_column(
+            Text(title or name, "bold") if place == 0 else name,
+            no_wrap=True,
+            overflow="ellipsis",
+            min_width=len(title) if place == 0 else None,
+        )
+    for row in rows:
+        texts = [printable(column.text(row)) for column in columns]
+        table.add_row(*(Text(text, style=style_of(text)) for text in texts))
+    return table
+
+
+def _side_by_side(left: RenderableType, right: RenderableType) -> Table:
+    grid = Table.grid(expand=True, padding=(0, 2, 0, 0))
+    grid.add_column(ratio=3)
+    grid.add_column(ratio=2)
+    grid.add_row(left, right)
+    return grid
+
+
+def _runs(at_ms: int) -> Sequence[Column[LiveAttempt]]:
+    return (
+        Column("JOB", lambda row: short_name(row["job"])),
+        Column("NODE", lambda row: row["node"], priority=1),
+        Column("STATE", lambda row: "disconnected" if row.get("disconnected") else row["state"]),
+        Column("FOR", lambda row: short_duration(max(0, at_ms - parse_instant_ms(row["since"]))), priority=2),
+        Column("TRY", lambda row: str(row["attempt"]), priority=3),
+    )
+
+
+def _next_slots(at_ms: int) -> Sequence[Column[ComingSlot]]:
+    return (
+        Column("JOB", lambda row: short_name(row["job"])),
+        Column("WHEN", lambda row: relative_time(parse_instant_ms(row["at"]) - at_ms)),
+    )
+
+
+_QUEUES: Sequence[Column[QueueView]] = (
+    Column("QUEUE", lambda row: short_name(f"{row['namespace']}/{row['name']}")),
+    Column("ITEMS", lambda row: str(row["items"])),
+    Column("READY", lambda row: str(row["ready"]), priority=1),
+    Column("IN FLIGHT", lambda row: str(row["in_flight"]), priority=2),
+    Column("DEAD", lambda row: str(row["dead"]), priority=1),
+)
+
+
+def _locks(at_ms: int) -> Sequence[Column[LockView]]:
+    def held(row: LockView) -> str:
+        since = [parse_instant_ms(holder["since"]) for holder in row["holders"] if holder["since"]]
+        return short_duration(max(0, at_ms - min(since))) if since else "–"
+
+    return (
+        Column("LOCK", lambda row: short_name(f"{row['namespace']}/{row['name']}")),
+        Column("HOLDER", lambda row: ", ".join(holder["owner"] for holder in row["holders"]) or "–"),
+        Column("FOR", held, priority=2),
+        Column("WAIT", lambda row: str(row["waiting"]), priority=1),
+    )
+
+
+def _details(row: EventView) -> str:
+    return "  ".join(f"{key}={value}" for key, value in row.items() if key not in _HIDDEN_KEYS and value != "")
+
+
+_EVENTS: Sequence[Column[EventView]] = (
+    Column("AT", lambda row: (row["at"] or "–")[11:19]),
+    Column("KIND", lambda row: row["kind"]),
+    Column("WHAT", lambda row: row["what"]),
+    Column("NAME", lambda row: short_name(row["name"])),
+    Column("MORE", _details, priority=2, min_width=12),
+)

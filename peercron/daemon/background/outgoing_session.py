@@ -1,0 +1,28 @@
+"""Requests of this node to other nodes, and to services outside the cluster."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import aiohttp
+
+from peercron.core.model.members import Member
+from peercron.execution.http_request import open_socket, through
+from peercron.node.port import NodePort
+from peercron.system.net.forward_proxy import ForwardProxy
+
+PEER_CONNECT_S: Final = 2.0
+
+
+def open_session(proxy: ForwardProxy | None = None) -> aiohttp.ClientSession:
+    """Create an HTTP client. One with `proxy` is for alert channels and external watchers, and never for nodes."""
+    # There is no total timeout, because another node may send the output of a followed run, with pauses of hours. If
+    # that node is gone, the keepalive of `open_socket` ends the connection.
+    timeout = aiohttp.ClientTimeout(total=None, sock_connect=PEER_CONNECT_S)
+    connector, middlewares = aiohttp.TCPConnector(socket_factory=open_socket), (through(proxy),) if proxy else ()
+    return aiohttp.ClientSession(connector=connector, timeout=timeout, middlewares=middlewares)
+
+
+def url_of(node: NodePort, member: Member, path: str) -> str:
+    """Return the URL of a path on another node. Either all nodes of a cluster use TLS, or none."""
+    return f"{'https' if node.settings.tls_cert else 'http'}://{member.info.http}{path}"

@@ -1,0 +1,47 @@
+"""Removes outputs, and copies of outputs, that exceed the retention limits of the node or of their job."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from peercron.clock import Clock
+from peercron.core.model.policies import KEEP_AS_NODE, Keep
+from peercron.execution.constants import OUTPUT_FILES_MAX
+from peercron.execution.outputs.retention import prune, remove_expired
+from peercron.execution.outputs.search import attempt_of
+from peercron.node.port import NodePort
+
+#: How often old outputs are removed.
+REMOVE_EVERY_S: Final = 600.0
+
+
+class OutputRetention:
+    """Removes outputs that are over a limit: the node's own outputs, and the copies that it keeps for other nodes."""
+
+    def __init__(self, node: NodePort, clock: Clock, copies: Path) -> None:
+        self._node, self._clock = node, clock
+        self._folders = (node.settings.data_dir / "output", copies)
+
+    async def remove_old(self) -> None:
+        for folder in self._folders:
+            with suppress(FileNotFoundError):  # there was no output yet
+                await asyncio.to_thread(self._remove_from, folder)
+
+    def _remove_from(self, folder: Path) -> None:
+        settings = self._node.settings
+        live = {name for name in os.listdir(folder) if self._is_live(name)}
+        now_ms, keep_ms = self._clock.wall_ms(), settings.keep_output_ms
+        remove_expired(folder, keep=live, now_ms=now_ms, keep_ms=keep_ms, limits_of=self._limits_of)
+        prune(folder, keep=live, files_max=OUTPUT_FILES_MAX, bytes_max=settings.output_bytes_max)
+
+    def _is_live(self, name: str) -> bool:
+        token, run_id = attempt_of(name)
+        return self._node.runs_here(run_id, token)
+
+    def _limits_of(self, uid: str) -> Keep:
+        job = self._node.state.jobs.get(uid)
+        return KEEP_AS_NODE if job is None else job.definition.keep

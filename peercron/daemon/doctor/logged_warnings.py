@@ -1,0 +1,122 @@
+"""Findings of `peercron doctor` from this node's log: recent problems, and modules that could not be imported."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from peercron.system.telemetry.recent_warnings import LoggedProblem
+from peercron.views.doctor.finding import Finding, note, warning
+
+#: A problem that is not logged again within this time counts as over, unless `Explanation.lasts` is true for it.
+RECENT_MS: Final = 10 * 60_000
+#: A field of a logged event is truncated to this many characters.
+TEXT_MAX: Final = 1_000
+
+
+class Explanation(NamedTuple):
+    """The meaning of a logged event for operators. `text` and `advice` are templates.
+
+    Their placeholders, like {reason}, are filled with the fields of the event.
+    """
+
+    text: str
+    advice: str
+    #: True: the event is logged only once, but the problem lasts until the node imports its modules again.
+    lasts: bool = False
+
+
+_IMPORT_ADVICE: Final = "correct the module or the job, then: peercron reload"
+#: Event in the log -> its explanation, for problems that an operator must solve. `peercron doctor` warns of them.
+EXPLANATIONS: Final[Mapping[str, Explanation]] = {
+    "peer_refused": Explanation(
+        "a connection with {origin} failed: {reason}",
+        "unless the error says what to do, compare --secret-file, --cluster and the certificates of both nodes",
+    ),
+    "rejected_by_member": Explanation("member {peer} rejects this node: {reason}", "follow the advice in the error"),
+    "import_failed": Explanation("cannot import {module_name}: {reason}", _IMPORT_ADVICE, lasts=True),
+    "import_refused": Explanation("the jobs of {owner} were not applied: {reason}", _IMPORT_ADVICE, lasts=True),
+    "import_waits": Explanation("the jobs of {owner} are not applied yet: {reason}", "upgrade the other nodes"),
+    "import_skipped": Explanation(
+        "job {job} from an --import module was not applied: {reason}",
+        "if the code of the job has moved from one module to another: peercron job rm {job} && peercron reload; "
+        "otherwise rename the job in its module",
+        lasts=True,
+    ),
+    "slices_unreadable": Explanation(
+        "the slots of {job} in mode slice are unknown: {reason}",
+        "update the time zone data (tzdata) of the node, or correct the schedule of the job",
+    ),
+    "slice_journal_not_written": Explanation(
+        "the record of slots in mode slice cannot be written: {reason}", "check the disk of --data-dir"
+    ),
+    "worker_died": Explanation(
+        "a process for Python jobs died: {reason}", "see the log of the node for the output of the process"
+    ),
+    "beat_not_sent": Explanation("the request to the URL of --beat failed: {reason}", "check the URL and the network"),
+    "alert_dropped": Explanation(
+        "an alert for channel {channel} was dropped: {reason}", "peercron channel test {channel} shows the answer"
+    ),
+    "ping_not_sent": Explanation(
+        "the request to the `ping` URL of job {job} failed: {reason}", "check the URL and the network"
+    ),
+    "cluster_founded": Explanation("{reason}", "nothing to do at the first start; {advice}"),
+    "cluster_recovered": Explanation("{reason}", "check for lost calls, and for slots that ran twice"),
+    "majority_lost": Explanation("{reason}", "{advice}"),
+    "loopback_only": Explanation(
+        "{reason}", "correct the name in DNS or /etc/hosts, or give the node's IP with --self"
+    ),
+}
+#: These events get no finding here, because another check reports them, or because they are normal when the leader
+#: changes.
+REPORTED_ELSEWHERE: Final = frozenset(
+    {
+        "certificate_not_loaded",
+        "certificate_refused",
+        "settings",
+        "open_access",
+        "no_leader",
+        "two_voters",
+        "snapshot_failed",
+        "session_lost",
+        "session_expired",
+        "alert_not_sent",
+        "output_not_mailed",
+        "long_turn",
+        "history_not_written",
+        "history_replaced",
+    }
+)
+
+
+def logged_findings(where: str, problems: Iterable[LoggedProblem], now_ms: int) -> Iterator[Finding]:
+    """Yield a finding for each problem that may still exist and is not in REPORTED_ELSEWHERE. `now_ms`: wall clock."""
+    for problem in problems:
+        explanation = EXPLANATIONS.get(problem.event)
+        lasts = explanation is not None and explanation.lasts
+        if problem.event in REPORTED_ELSEWHERE or (not lasts and now_ms - problem.last_ms > RECENT_MS):
+            continue
+        times = f" ({problem.count} times)" if problem.count > 1 else ""
+        if explanation is not None:
+            fields = _Fields(problem.fields)
+            text, advice = explanation.text.format_map(fields), explanation.advice.format_map(fields)
+            yield warning(problem.event, where, text + times, advice)
+        else:
+            given = ", ".join(f"{key}: {_text(value)}" for key, value in problem.fields.items())
+            severity = warning if problem.is_error else note
+            what = f"logged {problem.event}{f' ({given})' if given else ''}{times}"
+            yield severity(problem.event, where, what, "see the log of the node")
+
+
+class _Fields(dict[str, Any]):
+    """The fields of a logged event as strings, for `str.format_map`. A missing field gives ""."""
+
+    def __init__(self, fields: Mapping[str, Any]) -> None:
+        super().__init__((key, _text(value)) for key, value in fields.items())
+
+    def __missing__(self, key: str) -> str:
+        return ""
+
+
+def _text(value: object) -> str:
+    return str(value)[:TEXT_MAX]

@@ -1,0 +1,182 @@
+"""Findings of `peercron doctor` about this node alone: its clock, disk, event loop, settings and readiness."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from peercron.alerts import sendmail_socket
+from peercron.alerts.mail import sendmail_program
+from peercron.core.histogram import Histogram
+from peercron.core.limits import CLOCK_BOUND_MS
+from peercron.core.model.alerts import ChannelKind
+from peercron.core.model.jobs import Definition
+from peercron.core.model.task_kinds import CommandTask
+from peercron.daemon.doctor.history import history_findings
+from peercron.daemon.doctor.logged_warnings import logged_findings
+from peercron.daemon.doctor.long_turns import long_turn_findings
+from peercron.node.port import NodePort
+from peercron.system.config.settings import OPEN_HTTP
+from peercron.system.host.systems import is_linux
+from peercron.system.net.address import is_loopback, split_address
+from peercron.system.telemetry.counters import Counters, Gauges
+from peercron.system.telemetry.recent_warnings import PROBLEMS
+from peercron.units import counted
+from peercron.views.doctor.finding import Finding, critical, note, warning
+
+#: A node with less free disk space than this reports a warning.
+FREE_BYTES_MIN: Final = 1 << 30
+#: A node with less free disk space than this reports a critical finding.
+FREE_BYTES_CRITICAL: Final = 100 << 20
+#: The disk is slow if more than SLOW_SHARE of the writes to the Raft log take longer than SLOW_S. The event loop is
+#: slow if more than SLOW_SHARE of its timers are late by more than SLOW_S.
+SLOW_S: Final = 0.1
+SLOW_SHARE: Final = 0.01
+#: A disk or an event loop is reported as slow only if there are at least this many measurements.
+MEASUREMENTS_MIN: Final = 100
+#: The doctor reports a leader whose planned work is overdue by more than this.
+OVERDUE_MS_MAX: Final = 10_000
+#: A finding names at most this many users or mail channels.
+USERS_NAMED: Final = 5
+#: Checks of /readyz that get no finding `node_not_ready`, because other findings report the same problem.
+REPORTED_ELSEWHERE: Final = ("leader", "clock")
+
+
+def node_findings(node: NodePort, now_ms: int) -> Iterator[Finding]:
+    """Yield all findings about this node, except those about its certificate. `now_ms`: wall clock, UTC."""
+    where, gauges = f"node {node.name}", node.gauges()
+    for check, passed, detail in node.ready():
+        # Without a leader, no node can keep its session. Then only the missing leader is reported.
+        is_expected = check == "session" and node.leader() is None
+        if not passed and check not in REPORTED_ELSEWHERE and not is_expected:
+            yield critical("node_not_ready", where, f"not ready: {check}: {detail}", "see the log of the node")
+    yield from clock_findings(where, gauges)
+    yield from disk_findings(where, node.settings.data_dir)
+    yield from history_findings(where, node.history, node.settings.data_dir, now_ms)
+    yield from _speed(where, node.counters)
+    if gauges.leads and gauges.due_ms is not None and now_ms - gauges.due_ms > OVERDUE_MS_MAX:
+        what = f"the leader is {(now_ms - gauges.due_ms) // 1_000} s late with planned work"
+        advice = "check its CPU load and its disk, or move leadership: peercron member transfer"
+        yield critical("planner_overdue", where, what, advice)
+    yield from _settings(where, node)
+    yield from _users_of_jobs(where, node)
+    yield from _mail(where, node)
+    yield from long_turn_findings(where, PROBLEMS.all(), now_ms)
+    yield from logged_findings(where, PROBLEMS.all(), now_ms)
+
+
+def _settings(where: str, node: NodePort) -> Iterator[Finding]:
+    settings = node.settings
+    is_guarded = node.access().required or (settings.has_parent and settings.secret is not None)
+    if not is_guarded and not is_loopback(split_address(settings.http)[0]):
+        what = f"no access token is set: anyone who can reach {settings.http} can run commands on all nodes"
+        yield warning(
+            "no_tokens", where, what, "run `peercron token create NAME --scope admin`, then create a token per program"
+        )
+    for warned in settings.warnings:
+        if warned.code != OPEN_HTTP:  # the finding `no_tokens` replaces this warning
+            yield warning("insecure", where, warned.text, "change the start options of the node")
+    if settings.durability == "memory":
+        what = "--durability memory: a power failure may lose acknowledged writes"
+        yield warning("not_durable", where, what, "start the node without --durability memory")
+
+
+def _may_run_on(node: NodePort, definition: Definition) -> bool:
+    return not definition.workers and (not definition.nodes or node.name in definition.nodes)
+
+
+def _users_of_jobs(where: str, node: NodePort) -> Iterator[Finding]:
+    """Report jobs that would fail here because they set another `user`, and this node does not run as root."""
+    runs_as = node.status().get("runs_as", "root")
+    if runs_as == "root":
+        return
+    users = [
+        task.user
+        for definition in (job.definition for job in tuple(node.state.jobs.values()))
+        if isinstance(task := definition.task, CommandTask)
+        and task.user not in ("", runs_as)
+        and _may_run_on(node, definition)
+    ]
+    if users:
+        names = sorted(set(users))
+        named = ", ".join(names[:USERS_NAMED]) + ", …" * (len(names) > USERS_NAMED)
+        what = f"the node runs as {runs_as}, so it cannot run {counted(len(users), 'job')} with `user` {named}"
+        yield warning("other_users", where, what, "start the node as root, or give these jobs no `user`")
+
+
+def _mail(where: str, node: NodePort) -> Iterator[Finding]:
+    """Report jobs and channels that need mail, if this node has neither --smtp nor a sendmail program."""
+    if sendmail_socket.is_client_unmounted():
+        what = "an upgrade has replaced sendmail, so jobs that call it themselves cannot send mail from their sandbox"
+        yield warning("sendmail_replaced", where, what, "systemctl restart peercron; the runs go on")
+    if node.settings.smtp or sendmail_program() is not None:
+        return
+    definitions = [job.definition for job in tuple(node.state.jobs.values()) if job.definition.mailto]
+    jobs = sum(_may_run_on(node, definition) for definition in definitions)
+    users = [counted(jobs, "job")] if jobs else []
+    users += [f"channel {name}" for name, each in node.state.channels.items() if each.kind is ChannelKind.MAIL]
+    if users:
+        named = ", ".join(users[:USERS_NAMED]) + ", …" * (len(users) > USERS_NAMED)
+        what = f"this host has no sendmail program, so the node cannot send mail for: {named}"
+        yield warning("no_sendmail", where, what, "install sendmail, or start the node with --smtp HOST:PORT")
+
+
+def clock_findings(where: str, gauges: Gauges) -> Iterator[Finding]:
+    """Yield a finding if the clock of this host differs too much from the others."""
+    off_ms = gauges.deviation_ms
+    reference, effect = "the median of all clocks", "so the node should not lead, and cannot run jobs in mode slice"
+    if len(gauges.offsets_ms) == 1:  # two clocks have no useful median, so report how far they are apart
+        (peer, offset_ms), *_ = gauges.offsets_ms.items()
+        off_ms, reference = -round(offset_ms), f"the clock of {peer}"
+        effect = "so jobs in mode slice may stop on one or both nodes"
+    what = f"the clock is {off_ms:+} ms off {reference}; the limit is {CLOCK_BOUND_MS} ms"
+    advice = "check the time service of the host: chronyc tracking, or timedatectl"
+    if abs(off_ms) > CLOCK_BOUND_MS:
+        yield critical("clock_off", where, f"{what}, {effect}", advice)
+    elif abs(off_ms) > CLOCK_BOUND_MS // 2:
+        yield warning("clock_off", where, what, advice)
+
+
+def disk_findings(where: str, data_dir: Path) -> Iterator[Finding]:
+    """Yield a finding if the disk with the data directory is nearly full, or cannot be read."""
+    if not is_linux():  # the scheduler for development keeps its state in memory
+        return
+    try:
+        disk = os.statvfs(data_dir)
+    except OSError as error:
+        yield critical(
+            "disk_unseen",
+            where,
+            f"cannot read {data_dir}: {error.strerror}",
+            "check the disk and its mount; if the data is lost, replace the node",
+        )
+        return
+    free = disk.f_bavail * disk.f_frsize
+    what = f"{free >> 20} of {disk.f_blocks * disk.f_frsize >> 20} MiB are free in {data_dir}"
+    advice = "make space on this disk; the node stops when it is full"
+    if free < FREE_BYTES_CRITICAL:
+        yield critical("disk_full", where, what, advice)
+    elif free < FREE_BYTES_MIN:
+        yield warning("disk_full", where, what, advice)
+
+
+def _speed(where: str, counters: Counters) -> Iterator[Finding]:
+    if (share := _slow_share(counters.flush_s)) > SLOW_SHARE:
+        what = f"{share:.1%} of the writes to the log took longer than {SLOW_S * 1000:.0f} ms"
+        yield warning("log_disk_slow", where, what, "use a faster disk for the data directory, or a separate one")
+    if (share := _slow_share(counters.lag_s)) > SLOW_SHARE:
+        what = f"{share:.1%} of the event loop's timers were more than {SLOW_S * 1000:.0f} ms late"
+        yield warning("loop_late", where, what, "the node lacks CPU time: check what else runs on the host")
+    if failed := counters.snapshots["failed"]:
+        yield note(
+            "snapshot_failed", where, f"{counted(failed, 'snapshot')} could not be written", "see the log of the node"
+        )
+
+
+def _slow_share(measured: Histogram) -> float:
+    """Return the share of measurements above SLOW_S, or 0 if there are too few."""
+    if measured.count < MEASUREMENTS_MIN:
+        return 0.0
+    return sum(measured.counts[measured.bounds.index(SLOW_S) + 1 :]) / measured.count

@@ -1,0 +1,343 @@
+"""Access control: access tokens with scopes, the root credential, and the credentials of running attempts.
+
+Most routes require a scope. While the cluster has no access tokens, every request has all scopes; but the node of an
+application then serves only its own user and root. Otherwise the node checks the request against the tokens that it
+knows. This works without a leader, unless the node has just started and may not know the tokens yet. A linearizable
+read is checked again after the read barrier, against the newest tokens.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+from weakref import WeakKeyDictionary
+
+from aiohttp import web
+
+from peercron.core.model.tokens import KnownTokens, Scope, allowed
+from peercron.core.placement.shard_actions import holder_of
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.interfaces import CLOCK, node_of
+from peercron.daemon.http.reverse_proxies import PROXY_USER, ProxyUser
+from peercron.daemon.http.worker_runs import WORKER_RUN, WorkerRun, check_route, worker_run
+from peercron.errors import NoLeader, OutcomeUnknown, Refused
+from peercron.formats.api.credentials import (
+    attempt_of_credential,
+    digest_of,
+    is_root_credential,
+    is_run_credential,
+    is_token,
+    parse_run_credential,
+    root_credential,
+)
+from peercron.node.port import NodePort
+from peercron.system.net.local_users import Sender, sender_of
+from peercron.views.json_rows import instant
+
+#: The scope that a request needs. Not set if the route needs none. Some handlers set it later, by calling `authorize`.
+REQUIRED_SCOPE: web.RequestKey[Scope] = web.RequestKey("required_scope", Scope)
+#: Scopes of the PEERCRON_TOKEN of a running attempt. With this token the attempt can also save its checkpoint, and
+#: acquire locks that end with the attempt.
+RUN_SCOPES: Final = allowed((Scope.DATA,))
+#: Scopes of a worker token with a namespace. `worker_runs.check_route` allows only a few of their routes.
+APPLICATION_SCOPES: Final = frozenset({*RUN_SCOPES, Scope.JOBS})
+ALL_SCOPES: Final = allowed((Scope.ADMIN,))
+#: Sender of the request, for the audit log: a token, a user, root, a run or a webhook. Not set: the sender is unknown,
+#: because it did not have to identify itself.
+CALLER: web.RequestKey[str] = web.RequestKey("caller", str)
+GET_A_TOKEN: Final = "ask an administrator of the cluster for a token (peercron token create)"
+SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
+#: A node that has just started may not know yet that the cluster has tokens. So it catches up with the cluster before
+#: it accepts its first write request. It tries at most CATCH_UP_TRIES times, and each try takes at most CATCH_UP_S.
+CATCH_UP_S: Final = 0.4
+CATCH_UP_TRIES: Final = 3
+#: How long a request waits in a read barrier for the newest tokens. A token that is still unknown then is rejected.
+TOKEN_LOOKUP_S: Final = 1.0
+#: Connection -> who has opened it.
+_SENDERS: Final[WeakKeyDictionary[asyncio.BaseProtocol, Sender]] = WeakKeyDictionary()
+
+
+class TokenSync:
+    """Waits until this node knows the newest tokens."""
+
+    def __init__(self) -> None:
+        #: True: this node has caught up since it started. Before that, it may not know the tokens.
+        self.caught_up = False
+        #: The task that is looking up the newest tokens now. None or a finished task: no look-up is running.
+        self._current: asyncio.Task[None] | None = None
+        #: The task for the next look-up of tokens. It waits until `_current` has ended.
+        self._next: asyncio.Task[None] | None = None
+
+    async def look_up(self, node: NodePort) -> None:
+        """Wait until this node knows every token that was created before this call.
+
+        If no leader answers, this gives up without raising an error.
+
+        Only one look-up runs at a time, and all requests that arrive meanwhile share the next one. So even a flood of
+        requests with invalid tokens causes little work.
+        """
+        if self._next is None:
+            self._next = asyncio.get_running_loop().create_task(self._look_up(node, self._current))
+        await asyncio.shield(self._next)
+
+    async def _look_up(self, node: NodePort, before: asyncio.Task[None] | None) -> None:
+        if before is not None:
+            await asyncio.wait([before])
+        self._current, self._next = self._next, None
+        with suppress(NoLeader, OutcomeUnknown):
+            await node.read_barrier(TOKEN_LOOKUP_S)
+
+
+TOKEN_SYNC: web.AppKey[TokenSync] = web.AppKey("token_sync", TokenSync)
+
+
+class AttemptEnded(Refused):
+    """The request has the credential of an attempt that has ended or was superseded."""
+
+    status = 401
+
+
+@dataclass(frozen=True, slots=True)
+class Caller:
+    """The sender of a request: a name for messages, and its scopes."""
+
+    name: str
+    scopes: frozenset[Scope]
+    #: Further limits, if the sender is a run on a worker.
+    on_worker: WorkerRun | None = None
+
+
+async def authorize(request: web.Request, scope: Scope) -> None:
+    """Check that the request may use `scope`.
+
+    Raises:
+        Refused: unauthenticated, forbidden, or stale_token (the credential of an ended attempt).
+        NoLeader: this node has just started, and could not learn the newest tokens.
+    """
+    node = node_of(request)
+    request[REQUIRED_SCOPE] = scope
+    if not request.app[TOKEN_SYNC].caught_up and request.method not in SAFE_METHODS and not node.access().required:
+        # Catch up only for a write. A linearizable read catches up anyway, in its read barrier, and its token is
+        # checked again after that.
+        await _catch_up(request)
+    await catch_up_for_attempt(request)
+    try:
+        authorize_again(request)
+    except Refused as refused:
+        if refused.code != "unauthenticated" or (node.access().tokens and not is_token(bearer_token(request))):
+            raise
+        # This node may have refused a valid request, because its list of tokens can be out of date in two ways:
+        # - Another node has created the token just now.
+        # - This node has just started and is still applying its log. If the unapplied entries restore a snapshot or
+        #   revoke the last token, the node may know no valid token, and refuse every request until it has caught up.
+        await request.app[TOKEN_SYNC].look_up(node)
+        if node.access().required and not node.access().tokens:
+            raise NoLeader("this node has just started and does not know the access tokens yet") from None
+        authorize_again(request)
+
+
+async def catch_up_for_attempt(request: web.Request) -> None:
+    """Let a node that has just started or lags behind catch up before it judges a run's credential. Raises NoLeader.
+
+    The attempt may have outlived the node's last process, or run on a worker of another node, and be missing from the
+    state so far. A refusal would make its job fail. A read of an attempt that runs here needs no state, so that slices
+    can read without a leader.
+    """
+    if (attempt := parse_run_credential(bearer_token(request))) is None:
+        return
+    node = node_of(request)
+    if not request.app[TOKEN_SYNC].caught_up:
+        if request.method not in SAFE_METHODS or not node.runs_here(*attempt):
+            await _catch_up(request)
+    elif attempt[1] > node.state.index and not node.runs_here(*attempt) and _run_of(request) is not None:
+        await _catch_up(request)
+
+
+async def _catch_up(request: web.Request) -> None:
+    """Wait until this node has applied what the cluster has committed. Raises NoLeader.
+
+    Several short tries find a new leader sooner than one long try, which may wait for a leader that was just lost.
+    """
+    for tries_left in reversed(range(CATCH_UP_TRIES)):
+        try:
+            await node_of(request).read_barrier(CATCH_UP_S)
+            break
+        except (NoLeader, OutcomeUnknown):
+            if not tries_left:
+                raise
+    request.app[TOKEN_SYNC].caught_up = True
+
+
+def authorize_again(request: web.Request) -> None:
+    """Check the request against the tokens that this node knows now. Raises Refused like `authorize`.
+
+    A request that takes long is checked several times, because its token may be revoked meanwhile.
+    """
+    scope, known = request.get(REQUIRED_SCOPE), node_of(request).access()
+    if scope is None:
+        return
+    if (user := _proxy_user(request)) is not None:
+        request[CALLER] = f"user {user.name}"
+        if scope not in user.scopes:
+            has = f"user {user.name} has {', '.join(sorted(user.scopes)) or 'none'}"
+            advice = "ask an administrator of the cluster to give one of your groups this scope (--proxy-scopes)"
+            raise Refused("forbidden", f"permission denied: this request needs scope {scope}; {has}; {advice}")
+        return
+    if not known.required and not _is_stranger(request):
+        if (run_id := _run_of(request)) is not None:
+            request[CALLER] = f"run {run_id}"
+        return
+    caller = _caller(request, known)
+    request[CALLER] = caller.name
+    if caller.on_worker is not None:
+        request[WORKER_RUN] = caller.on_worker
+        check_route(request, caller.on_worker)
+    if scope not in caller.scopes:
+        has = f"{caller.name} has {', '.join(sorted(caller.scopes))}"
+        raise Refused("forbidden", f"permission denied: this request needs scope {scope}; {has}; {GET_A_TOKEN}")
+
+
+def _is_stranger(request: web.Request) -> bool:
+    """Return whether the node belongs to an application, and the request is not from that application's user or root.
+
+    Such a request needs a credential even while the cluster has no tokens: jobs run with the application's secrets.
+    """
+    settings = node_of(request).settings
+    if not settings.has_parent:
+        return False
+    if (sender := _SENDERS.get(request.protocol)) is None:
+        sender = _SENDERS[request.protocol] = sender_of(request.protocol.transport)
+    # With --insecure and no secret, the nodes on other hosts have no credential that they could show.
+    return sender is Sender.OTHER_USER or (
+        sender is Sender.OTHER_HOST and not (settings.insecure and not settings.secret)
+    )
+
+
+def scopes_of(request: web.Request) -> list[Scope]:
+    """Return the scopes of the request's sender. If the cluster has no access tokens, return all scopes."""
+    if (user := _proxy_user(request)) is not None:
+        return sorted(user.scopes)
+    known = node_of(request).access()
+    return sorted(_caller(request, known).scopes if known.required or _is_stranger(request) else ALL_SCOPES)
+
+
+def _proxy_user(request: web.Request) -> ProxyUser | None:
+    """Return the user whom a trusted proxy has named, unless the request has a credential of peercron.
+
+    Other bearer tokens are ignored, because some proxies pass on the token of their own sign-in. So is every token
+    while the cluster has none: nothing would check it, and an invented one would give the user all scopes.
+    """
+    user: ProxyUser | None = request.get(PROXY_USER)
+    if user is None or (bearer_token(request).startswith("pcr_") and node_of(request).access().required):
+        return None
+    return user
+
+
+def forwarded_credentials(request: web.Request) -> dict[str, str]:
+    """Return the header with which this node asks another node on behalf of an authorized request.
+
+    That is the client's own token, so that the other node checks the permissions itself. The user of a proxy has no
+    token, and the other node need not trust that proxy. So this node asks with the root credential. It does the same
+    for the user of its application, whom only this host's kernel knows.
+    """
+    node, now_ms = node_of(request), request.app[CLOCK].wall_ms()
+    if _proxy_user(request) is None and (node.access().required or not node.settings.has_parent):
+        return {name: request.headers[name] for name in ("Authorization",) if name in request.headers}
+    return {"Authorization": f"Bearer {root_credential(node.credential_key, node.settings.cluster, now_ms)}"}
+
+
+def caller_of(request: web.Request) -> str:
+    """Return the sender of the request for the audit log, or "" if the sender did not have to identify itself."""
+    caller: str = request.get(CALLER, "")
+    return caller
+
+
+def bearer_token(request: web.Request) -> str:
+    """Return the bearer token of the request, or "" if it has none."""
+    scheme, _, token = request.headers.get("Authorization", "").partition(" ")
+    return token.strip() if scheme.lower() == "bearer" else ""
+
+
+def is_root(request: web.Request) -> bool:
+    """Return whether the request has a valid root credential."""
+    node = node_of(request)
+    return is_root_credential(
+        bearer_token(request), node.credential_key, node.settings.cluster, request.app[CLOCK].wall_ms()
+    )
+
+
+def _caller(request: web.Request, known: KnownTokens) -> Caller:
+    shown, node = bearer_token(request), node_of(request)
+    if not shown and not known.required:
+        detail = (
+            "this node belongs to an application, and without a token it serves only that application's user and root"
+        )
+        raise Refused("unauthenticated", f"{detail}; run the command as one of them on this host, or {GET_A_TOKEN}")
+    if not shown:
+        detail = f"access token required: send `Authorization: Bearer pcr_…`; {GET_A_TOKEN}"
+        raise Refused("unauthenticated", detail)
+    wall_ms = request.app[CLOCK].wall_ms()
+    # The lookup is not constant-time. Its timing can only reveal digests, and no token can be derived from a digest.
+    if (token := known.tokens.get(digest_of(shown))) is not None:
+        # The cluster's time stands still while nothing is committed. So the token also expires by this node's clock.
+        if not token.alive(max(node.state.now_ms, wall_ms)):
+            raise Refused(
+                "unauthenticated", f"token {token.name} expired at {instant(token.expires_ms)}; {GET_A_TOKEN}"
+            )
+        if token.namespace:
+            return Caller(f"token {token.name}", APPLICATION_SCOPES, WorkerRun(token.namespace, (), token.group))
+        return Caller(f"token {token.name}", allowed(token.scopes))
+    if is_root(request):
+        return Caller("root", ALL_SCOPES)
+    if (attempt := attempt_of_credential(shown, node.credential_key, node.settings.cluster)) is not None:
+        return _running_attempt(node, *attempt)
+    reason = "it is mistyped or revoked, or was made for another cluster or with another secret"
+    detail = f"unknown access token: {reason}; {GET_A_TOKEN}"
+    raise Refused("unauthenticated", detail)
+
+
+def _run_of(request: web.Request) -> str | None:
+    """Return the id of the run whose credential the request carries, or None if it carries no run credential."""
+    node, shown = node_of(request), bearer_token(request)
+    named = attempt_of_credential(shown, node.credential_key, node.settings.cluster) if shown else None
+    return named[0] if named is not None else None
+
+
+def _running_attempt(node: NodePort, run_id: str, token: int) -> Caller:
+    """Return the `Caller` for a running attempt. Raises AttemptEnded if the attempt is no longer running.
+
+    An attempt of mode `slice` may be missing from the replicated state. In that case, only the node that runs the
+    attempt accepts its credential.
+    """
+    run = node.state.runs.get(run_id)
+    is_live = run is not None and run.live_attempt is not None and run.live_attempt.token == token
+    if not is_live and not node.runs_here(run_id, token):
+        raise AttemptEnded(
+            "stale_token", f"this attempt of run {run_id} has ended, so its credential is no longer valid"
+        )
+    return Caller(f"run {run_id}", RUN_SCOPES, worker_run(node.state, run) if run is not None else None)
+
+
+def authenticate_attempt(request: web.Request, run_id: str, token: int) -> str:
+    """Check that the request has the PEERCRON_TOKEN of this attempt, so that no run can act for another one.
+
+    Returns:
+        The id of the shard if the attempt belongs to a shard of the run, otherwise `run_id`.
+    """
+    node, shown = node_of(request), bearer_token(request)
+    run_id = holder_of(node.state, run_id, token)
+    if "Authorization" not in request.headers:
+        message = "required: `Bearer` and the PEERCRON_TOKEN of the attempt"
+        raise BadRequest("header.Authorization", message, code="unauthenticated", status=401)
+    # Without a cluster secret, each node signs with its own key, so this node cannot check a credential from another
+    # node. If there are no access tokens either, every client has full access. Then it is enough that the credential
+    # names this attempt.
+    is_open = node.settings.secret is None and not node.access().required and not _is_stranger(request)
+    is_signed = is_run_credential(shown, node.credential_key, node.settings.cluster, run_id, token)
+    if not is_signed and not (is_open and parse_run_credential(shown) == (run_id, token)):
+        message = f"must be `Bearer` and the PEERCRON_TOKEN of this attempt of run {run_id}"
+        raise BadRequest("header.Authorization", message, code="forbidden", status=403)
+    request[CALLER] = f"run {run_id}"
+    return run_id

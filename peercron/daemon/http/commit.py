@@ -1,0 +1,110 @@
+"""Proposes the command of a request, once per Idempotency-Key, and waits until this node has applied it."""
+
+from __future__ import annotations
+
+import hashlib
+from contextlib import suppress
+
+from aiohttp import web
+
+from peercron.core.command_result import Done
+from peercron.core.commands import Command
+from peercron.core.commands.audit import RecordChange
+from peercron.core.limits import NAME_LENGTH_MAX
+from peercron.core.model.idempotency import Once
+from peercron.daemon.http.auth import caller_of
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.interfaces import node_of
+from peercron.errors import ProposalError
+from peercron.node.commit import TIMEOUT_S, log_change, propose, wait_applied
+
+#: Maximum length of an Idempotency-Key. It leaves room for a suffix, such as "#2" for the second command of a request.
+IDEMPOTENCY_KEY_MAX = NAME_LENGTH_MAX - 8
+#: How many commands a request with an Idempotency-Key has proposed so far.
+COMMITS: web.RequestKey[int] = web.RequestKey("commits", int)
+
+
+async def record_change(request: web.Request, what: str, name: str) -> None:
+    """Log a change that was made without a command, and record it in the audit log if the caller is known."""
+    if caller := caller_of(request):
+        with suppress(ProposalError):  # if this fails, the change is logged on this node only
+            await propose(node_of(request), RecordChange(what, name), by=caller)
+            return
+    log_change(what, name, caller)
+
+
+async def commit(request: web.Request, command: Command) -> Done:
+    """Propose a command and wait until this node has applied it, so that the response can show the new state.
+
+    With an `Idempotency-Key`, a request is carried out only once, even if the client sends it again to another node.
+    The cluster stores the result of the first try, and answers a retry with it. If a request commits several commands,
+    a number after the key tells them apart.
+
+    Old results are dropped. So a retry has the header `Idempotency-Since`: the Peercron-Index that the client knew
+    before its first try. If results after that index were dropped, the first try's result may have been among them.
+    The cluster then refuses a retry for which it has no result.
+    """
+    node = node_of(request)
+    done = await propose(node, command, await once_of(request), caller_of(request))
+    await wait_applied(node, done)
+    return done
+
+
+async def was_committed_before(request: web.Request) -> bool:
+    """Return True if the next command of this request was already committed by an earlier try of the request."""
+    node = node_of(request)
+    if "Idempotency-Since" in request.headers:  # a retry: catch up first, to see what the first try has done
+        await node.read_barrier(TIMEOUT_S)
+    key = idempotency_key(request)
+    return key is not None and _numbered(key, request.get(COMMITS, 0) + 1) in node.state.answers
+
+
+async def once_of(request: web.Request) -> Once | None:
+    """Return a `Once` for the next command of this request, or None if the request has no Idempotency-Key.
+
+    The `Once` keeps the cluster from applying the command twice if the client retries. Call this function exactly one
+    time before each command of the request.
+    """
+    key = idempotency_key(request)
+    if key is None:
+        return None
+    request[COMMITS] = number = request.get(COMMITS, 0) + 1
+    digest = digest_of_request(request.method, request.path_qs, await request.read())
+    return Once(_numbered(key, number), digest, _since(request))
+
+
+def digest_of_request(method: str, target: str, body: bytes) -> bytes:
+    """Return a digest of the request. It is used to detect that an Idempotency-Key was reused for another request.
+
+    `target` is the path with its query, as in the request line.
+    """
+    return hashlib.blake2b(b"%b %b\n%b" % (method.encode(), target.encode(), body), digest_size=8).digest()
+
+
+def check_idempotency_headers(request: web.Request) -> None:
+    """Reject invalid idempotency headers, even if the request commits nothing."""
+    idempotency_key(request)
+    _since(request)
+
+
+def idempotency_key(request: web.Request) -> str | None:
+    key = request.headers.get("Idempotency-Key")
+    if key is None:
+        return None
+    if not 0 < len(key) <= IDEMPOTENCY_KEY_MAX:
+        raise BadRequest("header.Idempotency-Key", f"must be 1 to {IDEMPOTENCY_KEY_MAX} characters")
+    # aiohttp decodes bytes that are not UTF-8 as surrogates. A command with surrogates cannot be encoded.
+    if not key.isascii() and any("\ud800" <= character <= "\udfff" for character in key):
+        raise BadRequest("header.Idempotency-Key", "must be UTF-8")
+    return key
+
+
+def _numbered(key: str, number: int) -> str:
+    return key if number == 1 else f"{key}#{number}"
+
+
+def _since(request: web.Request) -> int:
+    text = request.headers.get("Idempotency-Since", "0")
+    if not (text.isascii() and text.isdigit() and len(text) <= 18):
+        raise BadRequest("header.Idempotency-Since", f"{text[:99]!r}: must be the Peercron-Index of a response")
+    return int(text)

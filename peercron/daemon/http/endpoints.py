@@ -1,0 +1,75 @@
+"""Serves an `Endpoint`: converts the request to its type, calls the handler, and encodes the result."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from functools import wraps
+from typing import Any, Generic, TypeVar
+
+from aiohttp import web
+
+from peercron.daemon.http.request_parameters import Route
+from peercron.daemon.http.request_parser import RequestParser
+from peercron.daemon.http.response import blocking_response, json_response
+from peercron.formats.api.endpoint import Endpoint, In, Out, Reads
+
+Body_co = TypeVar("Body_co", covariant=True)
+
+
+@dataclass(frozen=True, slots=True)
+class Reply(Generic[Body_co]):
+    """A response with headers, or with another status than that of its endpoint."""
+
+    body: Body_co
+    status: int | None = None
+    headers: Mapping[str, str] = field(default_factory=dict)
+
+
+def serves(endpoint: Endpoint[In, Out]) -> Callable[[Callable[[web.Request, In], Awaitable[Out | Reply[Out]]]], Route]:
+    """Return a decorator that makes a route of a handler. mypy checks the handler against the endpoint.
+
+    With `Reads.BLOCKING`, the state is already fresh when the handler is called, and the handler is called again after
+    each change of the state while the request waits.
+    """
+
+    def decorate(handler: Callable[[web.Request, In], Awaitable[Out | Reply[Out]]]) -> Route:
+        async def respond(request: web.Request, given: In) -> web.Response:
+            result = await handler(request, given)
+            if isinstance(result, Reply):
+                return json_response(result.body, status=result.status or endpoint.status, headers={**result.headers})
+            return json_response(result, status=endpoint.status)
+
+        async def respond_after_change(request: web.Request, given: In) -> web.Response:
+            headers: dict[str, str] = {}
+
+            async def view() -> Any:
+                result = await handler(request, given)
+                if isinstance(result, Reply):
+                    headers.update(result.headers)
+                    return result.body
+                return result
+
+            return await blocking_response(request, view, headers=headers.copy)
+
+        chosen = respond_after_change if endpoint.reads is Reads.BLOCKING else respond
+        return serves_response(endpoint)(wraps(handler)(chosen))
+
+    return decorate
+
+
+def serves_response(
+    endpoint: Endpoint[In, Any],
+) -> Callable[[Callable[[web.Request, In], Awaitable[web.StreamResponse]]], Route]:
+    """Like `serves`, for a handler that builds the response itself, such as a stream or a file."""
+    parser = RequestParser(endpoint.takes)
+
+    def decorate(handler: Callable[[web.Request, In], Awaitable[web.StreamResponse]]) -> Route:
+        @wraps(handler)
+        async def handle(request: web.Request) -> web.StreamResponse:
+            return await handler(request, await parser.parse(request))
+
+        parameters = frozenset((*endpoint.reads.parameters, *parser.query_names))
+        return Route(endpoint, handle, parameters)
+
+    return decorate

@@ -1,0 +1,224 @@
+"""Turns errors into RFC 9457 responses (application/problem+json)."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from http import HTTPStatus
+from types import MappingProxyType
+from typing import Any, Final
+
+import msgspec
+from aiohttp import web
+from aiohttp.http import HttpProcessingError
+
+from peercron.daemon.http.interfaces import node_of
+from peercron.errors import Compacted, ConfigError, PeercronError, Problem
+from peercron.node.disconnects import ClientDisconnected
+
+log = logging.getLogger(__name__)
+
+#: Error code -> HTTP status. Any other code means 500, unless the error has a `status` of its own.
+STATUS: Final = {
+    "invalid": HTTPStatus.UNPROCESSABLE_ENTITY,
+    "too_large": HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
+    "snapshot_damaged": HTTPStatus.UNPROCESSABLE_ENTITY,
+    "snapshot_too_new": HTTPStatus.UNPROCESSABLE_ENTITY,
+    "unauthenticated": HTTPStatus.UNAUTHORIZED,
+    "forbidden": HTTPStatus.FORBIDDEN,
+    "not_found": HTTPStatus.NOT_FOUND,
+    "conflict": HTTPStatus.CONFLICT,
+    "not_ready": HTTPStatus.CONFLICT,
+    "removed": HTTPStatus.CONFLICT,
+    "stale_token": HTTPStatus.CONFLICT,
+    "stale_plan": HTTPStatus.CONFLICT,
+    "limit": HTTPStatus.CONFLICT,
+    "locked": HTTPStatus.CONFLICT,
+    "deadlock": HTTPStatus.CONFLICT,
+    "unsupported": HTTPStatus.CONFLICT,
+    "stale_session": HTTPStatus.SERVICE_UNAVAILABLE,
+    "no_leader": HTTPStatus.SERVICE_UNAVAILABLE,
+    "busy": HTTPStatus.TOO_MANY_REQUESTS,
+    "unknown_outcome": HTTPStatus.GATEWAY_TIMEOUT,
+    "compacted": HTTPStatus.GONE,
+}
+#: Codes of errors that mean: the request has changed nothing, and may succeed if it is sent again later.
+RETRYABLE: Final = frozenset({"no_leader", "busy", "stale_session", "locked"})
+RETRY_AFTER_S: Final = "1"
+#: HTTP status -> error code, for errors that aiohttp raises.
+_CODES_OF_AIOHTTP: Final = {404: "not_found", 405: "method_not_allowed", 413: "too_large"}
+#: Python 3.13 has renamed these statuses. A node's answers must not depend on its Python.
+_TITLES: Final = {413: "Request Entity Too Large", 422: "Unprocessable Entity"}
+
+
+def title_of(status: int) -> str:
+    return _TITLES.get(status) or HTTPStatus(status).phrase
+
+
+class BadRequest(PeercronError):
+    """Part of a request is wrong or not allowed. `path` names the part: "query.limit", "header.If-Match" or "body"."""
+
+    def __init__(self, path: str, message: str, *, code: str = "bad_request", status: int = 400) -> None:
+        self.code = code
+        self.status = status
+        self.problems = (Problem(path, message),)
+        super().__init__(f"{path}: {message}")
+
+
+@web.middleware
+async def handle_errors(
+    request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
+) -> web.StreamResponse:
+    """Answer errors with problem+json. An unexpected exception is logged, and answered with status 500."""
+    try:
+        return await handler(request)
+    except ClientDisconnected as error:
+        raise ConnectionResetError("the client has disconnected") from error
+    except PeercronError as error:
+        return response_to(error, request)
+    except web.HTTPException as error:
+        return _response_to_aiohttp(error, request)
+    except web.RequestPayloadError as error:
+        reason = str(error).replace("\n", "").replace("400, message:  ", "")
+        return response_to(BadRequest("body", f"cannot be read: {reason}"), request)
+    except ConnectionError:  # the client has disconnected, so nobody receives a response
+        raise
+    except Exception as error:
+        if isinstance(error, UnicodeEncodeError) and (header := _undecodable_header(request)):
+            return response_to(BadRequest(f"header.{header}", "must be UTF-8"), request)
+        log.exception("handler crashed: %s %s", request.method, request.path)
+        return problem_response(
+            request, 500, "internal", f"internal error; see the log of node {node_of(request).name}"
+        )
+
+
+def _undecodable_header(request: web.Request) -> str:
+    """Return the name of a header that is not valid UTF-8, or "" if there is none."""
+    # aiohttp decodes invalid bytes as surrogates.
+    return next((name for name, text in request.headers.items() if not text.isascii() and _has_surrogate(text)), "")
+
+
+def _has_surrogate(text: str) -> bool:
+    return any("\ud800" <= character <= "\udfff" for character in text)
+
+
+def response_to(error: PeercronError, request: web.Request) -> web.Response:
+    """Return the response to an error that peercron raised on purpose."""
+    code = error.code
+    status = int(getattr(error, "status", 0) or STATUS.get(code, HTTPStatus.INTERNAL_SERVER_ERROR))
+    if code == "conflict" and {"If-Match", "If-None-Match"} & request.headers.keys():
+        status = HTTPStatus.PRECONDITION_FAILED
+    problems = getattr(error, "problems", ()) if isinstance(error, BadRequest | ConfigError) else ()
+    extra = {"index": error.index} if isinstance(error, Compacted) else {}
+    detail = error.message + (_similar_job(request) if code == "not_found" else "")
+    return problem_response(request, status, code, detail, problems=problems, extra=extra)
+
+
+def _similar_job(request: web.Request) -> str:
+    """Return a hint to append to the error message, or "" if no job has a name like the one in the URL.
+
+    The URL may say `send_mail`, like the Python function, although the job is called `send-mail`.
+    """
+    name, jobs = request.match_info.get("name", ""), node_of(request).state.job_uids
+    if not request.path.startswith("/v1/jobs/"):
+        return ""
+    key = name if "/" in name else f"default/{name}"
+    similar = key.replace("_", "-").lower()
+    return f"; did you mean {similar}?" if key not in jobs and similar in jobs else ""
+
+
+def _response_to_aiohttp(error: web.HTTPException, request: web.Request) -> web.Response:
+    code = _CODES_OF_AIOHTTP.get(error.status, "http")
+    detail = _routing_problem(error, request) or error.text or error.reason
+    response = problem_response(request, error.status, code, detail)
+    if "Allow" in error.headers:
+        response.headers["Allow"] = error.headers["Allow"]
+    return response
+
+
+def _routing_problem(error: web.HTTPException, request: web.Request) -> str:
+    """Return why no route matches the request, or "" if the error is not about routing."""
+    path = f"{request.path:.200}"
+    has_empty_name = any(part[:1] in ("", ":") for part in request.path.split("/")[1:]) and request.path != "/"
+    hint = "; a name in the path is empty" if has_empty_name else ""
+    match error:
+        case web.HTTPMethodNotAllowed():
+            allowed = " and ".join(sorted(error.allowed_methods)) or "no method"
+            return f"{path} supports {allowed}, not {request.method}{hint}"
+        case web.HTTPNotFound():
+            return f"no route matches {path}{hint or '; /openapi.json lists all routes'}"
+        case _:
+            return ""
+
+
+def problem_response(
+    request: web.Request,
+    status: int,
+    code: str,
+    detail: str,
+    *,
+    problems: Iterable[Problem] = (),
+    extra: Mapping[str, Any] = MappingProxyType({}),
+) -> web.Response:
+    """Return a problem+json response.
+
+    `code` is for programs, `detail` for people. `problems` lists parts of the request that are wrong, and `extra`
+    has the fields that only this kind of error has.
+    """
+    body = {
+        "type": f"urn:peercron:problem:{code}",
+        "title": title_of(status),
+        "status": int(status),
+        "detail": detail,
+        "instance": request.path,
+        "code": code,
+        "retryable": code in RETRYABLE,
+        "errors": [{"path": problem.path, "message": problem.message} for problem in problems],
+        **extra,
+    }
+    headers = {"Retry-After": RETRY_AFTER_S} if code in RETRYABLE else {}
+    headers |= {"WWW-Authenticate": "Bearer"} if status == HTTPStatus.UNAUTHORIZED else {}
+    return web.Response(
+        status=status, body=msgspec.json.encode(body), content_type="application/problem+json", headers=headers
+    )
+
+
+def tls_required_response(url: str) -> bytes:
+    """Return the response to a request without TLS, which this server refuses. `url`: the server's https:// address."""
+    body = msgspec.json.encode(
+        {
+            "type": "urn:peercron:problem:bad_request",
+            "title": "Bad Request",
+            "status": 400,
+            "detail": f"this node uses TLS: its address begins with https://, as in {url}",
+            "code": "bad_request",
+            "retryable": False,
+            "errors": [],
+        }
+    )
+    lines = (
+        "HTTP/1.1 400 Bad Request",
+        "Content-Type: application/problem+json",
+        f"Content-Length: {len(body)}",
+        "Connection: close",
+        "Peercron-Index: 0",
+    )
+    return "\r\n".join((*lines, "", "")).encode() + body
+
+
+class _MalformedRequestFilter(logging.Filter):
+    """Logs one debug line instead of aiohttp's traceback if a request is unreadable or its connection was lost."""
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        error = record.exc_info[1] if record.exc_info else None
+        if not isinstance(error, HttpProcessingError | web.RequestPayloadError | ConnectionError):
+            return True
+        if isinstance(error, HttpProcessingError) and error.code >= 500:
+            return True
+        log.debug("request_malformed", extra={"reason": type(error).__name__})
+        return False
+
+
+#: The logger that aiohttp's server writes to.
+SERVER_LOG: Final = logging.getLogger(f"{__name__}.server")
+SERVER_LOG.addFilter(_MalformedRequestFilter())

@@ -1,0 +1,33 @@
+"""Commits job files: small ones as one command, large ones in parts that the cluster applies together."""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+
+from aiohttp import web
+
+from peercron.core.command_result import Done
+from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, StageJobs
+from peercron.core.feature_level import SINCE
+from peercron.daemon.http.commit import commit, idempotency_key
+from peercron.daemon.http.interfaces import node_of
+from peercron.formats.jobspec.commands import parts_of
+from peercron.node.cooperative_iteration import list_cooperatively
+
+
+async def commit_job_file(request: web.Request, command: ApplyJobs) -> Done:
+    """Apply a job file, and wait until this node has applied it. The result has the number of changed jobs.
+
+    If the cluster's feature level does not support StageJobs yet, the whole file must fit into one command.
+    """
+    parts = await list_cooperatively(parts_of(command))
+    if len(parts) < 2 or node_of(request).state.level < SINCE[StageJobs]:
+        return await commit(request, command)
+    key = idempotency_key(request)
+    # The id is derived from the Idempotency-Key. So a client that sends the request again, to any node, continues the
+    # upload of the same file.
+    file_id = hashlib.blake2b(key.encode(), digest_size=16).hexdigest() if key else secrets.token_hex(16)
+    for part in parts:
+        await commit(request, StageJobs(file_id, part))
+    return await commit(request, AdoptJobs(file_id, len(parts), command.prune_owner))

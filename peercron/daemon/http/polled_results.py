@@ -1,0 +1,44 @@
+"""Keeps the routes cheap that pages poll: expensive results are reused, and unchanged ones are not sent again."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Final, TypeVar
+
+import msgspec
+from aiohttp import web
+
+from peercron.daemon.http.history_periods import now_ms
+from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.response import content_etag, encoded_response
+from peercron.daemon.overview.reused_results import ReusedResults
+from peercron.daemon.overview.running import slow_runs
+
+T = TypeVar("T")
+
+REUSED_RESULTS: web.AppKey[ReusedResults] = web.AppKey("reused_results", ReusedResults)
+#: The history is asked at most this often which runs are slow, so that a search need not wait for it.
+SLOW_RUNS_REUSED_S: Final = 5.0
+
+
+async def reused(request: web.Request, compute: Callable[[], Awaitable[T]]) -> T:
+    """Return the result for the path and the query of this request. See `ReusedResults`."""
+    return await request.app[REUSED_RESULTS].get(request.path_qs, compute)
+
+
+async def slow_run_ids(request: web.Request) -> list[str]:
+    """Return the ids of the runs that take much longer than usual. Some of them may have ended."""
+    return await request.app[REUSED_RESULTS].get(
+        slow_runs, lambda: slow_runs(node_of(request), now_ms(request)), at_least_s=SLOW_RUNS_REUSED_S
+    )
+
+
+def polled_response(request: web.Request, content: Any) -> web.Response:
+    """Return the content as JSON with an ETag, or status 304 if the client has it already."""
+    body = msgspec.json.encode(content)
+    headers = {"ETag": content_etag(body)}
+    # A proxy that compresses the response makes its ETag weak.
+    known = [tag.strip().removeprefix("W/") for tag in request.headers.get("If-None-Match", "").split(",")]
+    if headers["ETag"] in known:
+        return web.Response(status=304, headers=headers)
+    return encoded_response(body, headers=headers)

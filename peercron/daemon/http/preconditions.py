@@ -1,0 +1,62 @@
+"""Reads If-Match and If-None-Match. `apply` checks the condition, so that no other write comes between."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+
+from aiohttp import web
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.preconditions import ANY_REVISION, PRECONDITIONS_LEVEL
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.request_parameters import fresh_state
+from peercron.errors import Refused
+
+_ETAG = re.compile(r'(?:W/)?"(\d{1,18})"|(\d{1,18})')
+
+
+def expected_revision(request: web.Request) -> int | None:
+    """Return the revision that the write expects, or None if the write is unconditional.
+
+    `If-None-Match: *` gives 0: nothing may exist yet. `If-Match: *` gives ANY_REVISION.
+
+    Raises BadRequest if one of these headers has a value that is not supported. If the value were ignored, the write
+    could overwrite another client's change.
+    """
+    none, text = (request.headers.get(name, "").strip() for name in ("If-None-Match", "If-Match"))
+    found = _ETAG.fullmatch(text)
+    if none not in ("", "*"):
+        raise BadRequest("header.If-None-Match", f"{none!r:.80}: must be *, to write only if nothing is there yet")
+    if found is None and text not in ("", "*"):
+        raise BadRequest("header.If-Match", f'{text!r:.80}: must be the ETag of a GET, like "42"')
+    revision = int(found[1] or found[2]) if found is not None else ANY_REVISION if text else None
+    if none and revision:
+        raise Refused("conflict", "If-Match and If-None-Match: * exclude each other; send only one of them")
+    return 0 if none else revision
+
+
+async def revision_to_replace(request: web.Request, present: Callable[[ClusterState], int]) -> int | None:
+    """Return the `if_revision` of a write that can create an object. `present` returns its revision, or 0.
+
+    Members of release 0.3.0 refuse ANY_REVISION. While the cluster has one, the write expects the present revision.
+    """
+    revision = expected_revision(request)
+    if revision == ANY_REVISION and node_of(request).state.level < PRECONDITIONS_LEVEL:
+        return present(await fresh_state(request)) or ANY_REVISION
+    return revision
+
+
+def revision_to_delete(request: web.Request) -> int | None:
+    """Return the `if_revision` of a deletion. `If-Match: *` adds no condition, because the object must exist anyway."""
+    revision = expected_revision(request)
+    return None if revision == ANY_REVISION else revision
+
+
+def expected_existence(request: web.Request, kind: str) -> bool | None:
+    """Return whether an object without revisions, such as a pool, must exist. None: the write is unconditional."""
+    revision = expected_revision(request)
+    if revision is not None and revision > 0:
+        raise Refused("conflict", f"a {kind} has no revision: If-Match must be *")
+    return None if revision is None else revision == ANY_REVISION

@@ -1,0 +1,108 @@
+"""Parses the parts of a request that many routes share: consistency, names and parameters.
+
+Also defines `Route`, a row of the route table.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+from unicodedata import normalize
+
+from aiohttp import web
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import NAME_LENGTH_MAX
+from peercron.core.names import is_valid_name
+from peercron.daemon.http.auth import authorize_again
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.interfaces import node_of
+from peercron.errors import ConfigError, Problem
+from peercron.formats.api.endpoint import Endpoint
+from peercron.node.commit import TIMEOUT_S
+from peercron.units import parse_duration_ms
+
+DEFAULT_NAMESPACE = "default"
+
+Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """One row of the route table; `serves` makes it. `parameters` are those of the query. Others are rejected."""
+
+    endpoint: Endpoint[Any, Any]
+    handler: Handler
+    parameters: frozenset[str]
+
+
+async def fresh_state(request: web.Request) -> ClusterState:
+    """Return the state from which the response to a request is made.
+
+    The state contains every write that was acknowledged before the request. With ?consistency=stale, this node's
+    current state is returned at once, and it may lack recent writes.
+    """
+    node = node_of(request)
+    if not allows_stale(request):
+        await node.read_barrier(TIMEOUT_S)
+        authorize_again(request)
+    return node.state
+
+
+def allows_stale(request: web.Request) -> bool:
+    text = request.query.get("consistency", "linearizable")
+    if text not in ("linearizable", "stale"):
+        raise BadRequest("query.consistency", f"{text!r:.80}: must be linearizable or stale")
+    return text == "stale"
+
+
+def path_key(request: web.Request) -> str:
+    """Return "namespace/name" from the path parameters `namespace` and `name`."""
+    return f"{request.match_info['namespace']}/{request.match_info['name']}"
+
+
+def with_namespace(name: str) -> str:
+    """Return "namespace/name". A name without a namespace gets the default namespace.
+
+    >>> with_namespace("backup"), with_namespace("ops/backup")
+    ('default/backup', 'ops/backup')
+    """
+    name = normalize("NFC", name)
+    return name if "/" in name else f"{DEFAULT_NAMESPACE}/{name}"
+
+
+def check_names(parts: Mapping[str, str]) -> None:
+    """Raise ConfigError if the namespace or the name among these path parameters is invalid."""
+    form = (
+        f"must be letters, digits, '.', '_' and '-', at most {NAME_LENGTH_MAX} characters, "
+        "and must not start with '.' or '-'"
+    )
+    given = [(part, parts[part]) for part in ("namespace", "name") if part in parts]
+    if problems := [Problem(part, f"{form}: {text!r:.99}") for part, text in given if not is_valid_name(text)]:
+        raise ConfigError(problems)
+
+
+def query_integer(request: web.Request, name: str, default: int, *, low: int = 0, high: int = 10**15) -> int:
+    text = request.query.get(name)
+    if text is None:
+        return default
+    if not (text.isascii() and text.isdigit() and len(text) <= 16 and low <= int(text) <= high):
+        raise BadRequest(f"query.{name}", f"{text!r}: must be a whole number from {low} to {high}")
+    return int(text)
+
+
+def query_flag(request: web.Request, name: str) -> bool:
+    """Return whether the flag `name` is set. A flag without a value, such as ?verbose, is set."""
+    text = request.query.get(name, "0").lower()
+    if text not in ("", "0", "1", "true", "false"):
+        raise BadRequest(f"query.{name}", f"{text!r}: must be 1 or 0")
+    return text in ("", "1", "true")
+
+
+def query_duration_ms(request: web.Request, name: str, default_ms: int, *, max_ms: int) -> int:
+    """Return the query parameter `name` as a duration in ms, capped at `max_ms`."""
+    try:
+        return min(max_ms, parse_duration_ms(request.query[name])) if name in request.query else default_ms
+    except ValueError as error:
+        raise BadRequest(f"query.{name}", str(error)) from None

@@ -1,0 +1,87 @@
+"""Requests that come through a reverse proxy: the user whom a trusted proxy names, and the path as it was sent."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from ipaddress import IPv6Address, ip_address
+from typing import Any, Final
+from urllib.parse import unquote
+
+from aiohttp import web
+from aiohttp.http import RawRequestMessage
+from yarl import URL
+
+from peercron.core.model.tokens import Scope, allowed
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.interfaces import node_of
+from peercron.system.config.proxies import EVERYONE, ProxySignIn
+
+#: A client that reaches the node under a prefix repeats the path of its request, without the prefix, in this header.
+#: A proxy that cuts off the prefix also decodes the rest, and %2F in a name would then separate two parts of the path.
+PATH_HEADER: Final = "Peercron-Path"
+USER_LENGTH_MAX: Final = 100
+
+
+@dataclass(frozen=True, slots=True)
+class ProxyUser:
+    """A user who has signed in at a trusted proxy."""
+
+    name: str
+    #: Empty: none of the user's groups has a scope.
+    scopes: frozenset[Scope]
+
+
+#: Set if a trusted proxy has named the user of the request.
+PROXY_USER: web.RequestKey[ProxyUser] = web.RequestKey("proxy_user", ProxyUser)
+
+
+@web.middleware
+async def read_proxy_headers(
+    request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
+) -> web.StreamResponse:
+    """Record the user whom a trusted proxy names. Refuse a request whose path a proxy has changed."""
+    sent = request.headers.get(PATH_HEADER)
+    if sent is not None and sent != request.rel_url.raw_path:
+        message = f"a proxy has changed {sent[:200]!r} to {request.path[:200]!r}; let it pass the path on as it is"
+        raise BadRequest("path", message)
+    sign_in = node_of(request).settings.sign_in
+    if sign_in.networks and request.headers.get(sign_in.user_header) and _is_trusted(sign_in, request.remote):
+        request[PROXY_USER] = _user_of(request, sign_in)
+    return await handler(request)
+
+
+def _is_trusted(sign_in: ProxySignIn, remote: str | None) -> bool:
+    try:
+        address = ip_address(remote or "")
+    except ValueError:
+        return False
+    plain = address.ipv4_mapped or address if isinstance(address, IPv6Address) else address
+    return any(plain in network for network in sign_in.networks)
+
+
+def _user_of(request: web.Request, sign_in: ProxySignIn) -> ProxyUser:
+    name = request.headers[sign_in.user_header]
+    if len(name) > USER_LENGTH_MAX or not name.isprintable():
+        raise BadRequest(f"header.{sign_in.user_header}", f"must be at most {USER_LENGTH_MAX} printable characters")
+    for header in (sign_in.user_header, sign_in.groups_header):
+        if len(request.headers.getall(header, ())) > 1:
+            raise BadRequest(f"header.{header}", "must be sent once; the proxy must replace the header of its client")
+    groups = [EVERYONE, *(group.strip() for group in request.headers.get(sign_in.groups_header, "").split(","))]
+    scopes = tuple(scope for group in groups for scope in sign_in.scopes.get(group, ()))
+    return ProxyUser(name, allowed(scopes) if scopes else frozenset())
+
+
+def restore_paths(server: web.Server) -> None:
+    """Let the server route requests by PATH_HEADER. Call this before the server accepts connections."""
+    make_request = server.request_factory
+
+    def with_sent_path(message: RawRequestMessage, *rest: Any) -> web.BaseRequest:
+        sent = message.headers.get(PATH_HEADER)
+        # The header may differ from the path only in its encoding. So it cannot get round the rules of a proxy.
+        if sent is not None and sent.isascii() and sent[:1] == "/" and unquote(sent) == unquote(message.url.raw_path):
+            url = URL.build(path=sent, query_string=message.url.raw_query_string, encoded=True)
+            message = message._replace(path=url.raw_path_qs, url=url)
+        return make_request(message, *rest)
+
+    server.request_factory = with_sent_path

@@ -1,0 +1,158 @@
+"""Routes of snapshots: save the whole state as a file, and restore it from such a file."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Iterator
+from contextlib import contextmanager
+from typing import Final
+
+import aiohttp
+from aiohttp import web
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import RESTORE_BYTES_MAX
+from peercron.daemon.http.auth import caller_of
+from peercron.daemon.http.endpoints import serves, serves_response
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.interfaces import CLOCK, node_of
+from peercron.daemon.http.request_parameters import fresh_state
+from peercron.errors import Busy
+from peercron.formats.api import snapshots as api
+from peercron.formats.api.endpoint import NoQuery
+from peercron.formats.wire.snapshot_file import Header, SnapshotFileWriter
+from peercron.node.port import NodePort
+from peercron.node.snapshot_restore import receive_snapshot, restore_snapshot
+from peercron.units import counted
+from peercron.version import __version__
+
+#: How many snapshots a node may save, and how many it may restore, at the same time. Both need much memory: a save
+#: keeps a copy of the state's tables, and a restore keeps the whole file.
+AT_ONCE: Final = {"save": 4, "restore": 1}
+#: An upload that sends nothing for this long is aborted.
+READ_TIMEOUT_S: Final = 60.0
+#: A download is aborted if its client reads nothing for this long.
+WRITE_TIMEOUT_S: Final = 60.0
+
+#: Counts the saves and the restores that are in progress. It has the same keys as AT_ONCE.
+IN_PROGRESS: web.AppKey[Counter[str]] = web.AppKey("in_progress", Counter)
+
+
+@serves_response(api.SAVE)
+async def save(request: web.Request, _: NoQuery) -> web.StreamResponse:
+    """Save a snapshot: the whole state of the cluster as one file.
+
+    Without ?consistency=stale, it contains every write that was acknowledged before the request.
+    """
+    node = node_of(request)
+    with _limited(request, "save"):
+        state = await fresh_state(request)
+        # There must be no `await` between the next two lines, so that the header and the blocks have the same index.
+        header = _header(node, state, request.app[CLOCK].wall_ms())
+        blocks = node.snapshot_blocks()
+        name = f"{header.cluster}-{header.index}.snapshot"
+        headers = {"Content-Type": "application/octet-stream", "Content-Disposition": f'attachment; filename="{name}"'}
+        response = web.StreamResponse(headers=headers)
+        await response.prepare(request)
+        if request.method == "GET":
+            await _send(request, response, _file(header, blocks))
+        return response
+
+
+def _header(node: NodePort, state: ClusterState, now_ms: int) -> Header:
+    return Header(
+        cluster=node.settings.cluster,
+        index=state.index,
+        generation=state.generation,
+        term=node.term,
+        created_ms=now_ms,
+        version=__version__,
+        jobs=len(state.jobs),
+        runs=len(state.runs) + sum(map(len, state.ended_runs.values())),
+        ledger=sum(map(len, state.ledger.values())),
+        keys=state.key_count,
+        members=len(state.members),
+    )
+
+
+def _file(header: Header, blocks: Iterator[bytes]) -> Iterator[bytes]:
+    """Yield the bytes of the snapshot file. An empty piece marks a point where the sender may let other tasks run."""
+    writer = SnapshotFileWriter()
+    yield writer.begin(header)
+    for block in blocks:
+        yield from writer.write(block)
+        yield b""
+    yield writer.end()
+
+
+async def _send(request: web.Request, response: web.StreamResponse, pieces: Iterator[bytes]) -> None:
+    try:
+        for piece in pieces:
+            if piece:
+                async with asyncio.timeout(WRITE_TIMEOUT_S):
+                    await response.write(piece)
+            await asyncio.sleep(0)
+    except (aiohttp.ClientError, OSError, TimeoutError):
+        # The checksum is at the end of the file, so the reader of an aborted download sees that it is incomplete.
+        if request.transport is not None:
+            request.transport.abort()
+        return
+    await response.write_eof()
+
+
+@serves(api.RESTORE)
+async def restore(request: web.Request, query: api.RestoreQuery) -> api.Restored:
+    """Restore a snapshot: replace the data of the cluster with the file in the body.
+
+    If the cluster already has data, such as jobs or keys, the request is refused unless it has ?force=1. A forced
+    restore first ends all live runs. The cluster always keeps its members, and its access tokens if it has any.
+    """
+    with _limited(request, "restore"):
+        upload = await receive_snapshot(_uploaded_pieces(request))
+        done = await restore_snapshot(node_of(request), upload, force=query.force, by=caller_of(request))
+    header = upload.header
+    return {
+        "restored": {"cluster": header.cluster, "index": header.index, "generation": header.generation},
+        "index": done.index,
+        "generation": int(done.value or 0),
+        "jobs": header.jobs,
+        "runs": header.runs,
+        "ledger": header.ledger,
+        "keys": header.keys,
+    }
+
+
+async def _uploaded_pieces(request: web.Request) -> AsyncIterator[bytes]:
+    """Yield the bytes of the body. Raises BadRequest if the file is too large, or if the upload stops."""
+    size = 0
+    while piece := await _next_piece(request):
+        size += len(piece)
+        if size > RESTORE_BYTES_MAX:
+            raise BadRequest("body", f"must be at most {RESTORE_BYTES_MAX} bytes", code="too_large", status=413)
+        yield piece
+
+
+async def _next_piece(request: web.Request) -> bytes:
+    """Return the next bytes of the body, or b"" at its end."""
+    try:
+        async with asyncio.timeout(READ_TIMEOUT_S):
+            return await request.content.readany()
+    except TimeoutError:
+        message = f"the upload stopped: no data for {READ_TIMEOUT_S:g} s; send it again"
+        raise BadRequest("body", message, status=408) from None
+
+
+@contextmanager
+def _limited(request: web.Request, action: str) -> Iterator[None]:
+    """Count a save or restore while it is in progress. Raises Busy if the limit in AT_ONCE is already reached."""
+    in_progress = request.app[IN_PROGRESS]
+    if in_progress[action] >= AT_ONCE[action]:
+        running = counted(in_progress[action], action)
+        detail = f"cannot {action} a snapshot: this node already has {running} in progress; try again later"
+        raise Busy(detail)
+    in_progress[action] += 1
+    try:
+        yield
+    finally:
+        in_progress[action] -= 1

@@ -1,0 +1,89 @@
+"""Routes of access tokens: list, create and revoke them. Once there is a token, most requests need one."""
+
+from __future__ import annotations
+
+from typing import Final, cast
+
+from aiohttp import web
+
+from peercron.core.commands.tokens import CreateToken, RevokeToken
+from peercron.core.model.tokens import Token
+from peercron.daemon.http.auth import bearer_token, is_root
+from peercron.daemon.http.commit import commit
+from peercron.daemon.http.endpoints import serves
+from peercron.daemon.http.interfaces import CLOCK, node_of
+from peercron.daemon.http.request_parameters import fresh_state
+from peercron.errors import ConfigError, Problem, Refused
+from peercron.formats.api import tokens as api
+from peercron.formats.api.credentials import digest_of, fresh_token, is_token
+from peercron.formats.api.endpoint import NoQuery
+from peercron.formats.api.field_types import millis
+from peercron.views import json_rows as views
+
+FIRST_TOKEN: Final = (
+    "the first token of a cluster is created by the client: send its SHA-256 here, and the token itself in the header "
+    "`Authorization: Bearer pcr_…`; `peercron token create` does this for you"
+)
+
+
+@serves(api.LIST)
+async def list_tokens(request: web.Request, _: NoQuery) -> api.TokenList:
+    """List the access tokens: name, scopes and expiry. The tokens themselves are not stored."""
+    tokens = sorted((await fresh_state(request)).tokens.values(), key=lambda token: token.name)
+    return {"tokens": [_token_view(request, token) for token in tokens]}
+
+
+@serves(api.CREATE)
+async def create_token(request: web.Request, body: api.NewTokenBody) -> api.TokenMade:
+    """Create an access token. The cluster stores only the token's digest, so no later response has the token.
+
+    To keep the token out of this response too, create it yourself (pcr_ and 40 random hexadecimal digits) and send its
+    SHA-256 as `digest`.
+
+    For the first token of a cluster, you must send both `digest` and, in the header `Authorization`, the token itself.
+    This proves that you have the token and will not be locked out once the cluster requires one. The rule does not
+    apply if you use a root credential, which is made from the cluster's secret.
+    """
+    token = fresh_token() if body.digest is None else ""
+    digest = digest_of(token) if body.digest is None else bytes.fromhex(body.digest)
+    command = CreateToken(
+        body.name, digest, tuple(body.scopes), millis(body.expires), body.group or "", body.namespace or ""
+    )
+    if not node_of(request).access().required and not _is_shown(request, command.digest) and not is_root(request):
+        raise ConfigError([Problem("digest", FIRST_TOKEN)])
+    await commit(request, command)
+    row = node_of(request).state.tokens.get(command.digest)
+    if row is None:  # a retry: the first try created a token, but its response was lost
+        detail = f"token {command.name} was created by an earlier try, whose response was lost; revoke it and try again"
+        raise Refused("conflict", detail)
+    return {**_token_view(request, row), "token": token} if token else cast("api.TokenMade", _token_view(request, row))
+
+
+@serves(api.REVOKE)
+async def revoke_token(request: web.Request, query: api.RevokeQuery) -> api.TokenRevoked:
+    """Revoke an access token. Revoking the last one needs ?open=1: after that, anyone can use the whole API."""
+    name = request.match_info["name"]
+    await commit(request, RevokeToken(name, query.open))
+    return {"revoked": name, "open": not node_of(request).state.tokens}
+
+
+def _is_shown(request: web.Request, digest: bytes) -> bool:
+    """Return whether the request was sent with the token that has this digest."""
+    shown = bearer_token(request)
+    return is_token(shown) and digest_of(shown) == digest
+
+
+def _token_view(request: web.Request, token: Token) -> api.TokenView:
+    now_ms = max(node_of(request).state.now_ms, request.app[CLOCK].wall_ms())
+    view: api.TokenView = {
+        "name": token.name,
+        "scopes": list(token.scopes),
+        "created_at": views.instant(token.created_ms),
+        "expires_at": views.instant(token.expires_ms or None),
+        "expired": not token.alive(now_ms),
+    }
+    if token.group:
+        view["group"] = token.group
+    if token.namespace:
+        view["namespace"] = token.namespace
+    return view

@@ -1,0 +1,67 @@
+"""Route by which the replicas of an application define its Python jobs, when their nodes are workers."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+
+from aiohttp import web
+
+from peercron.core.model.jobs import Definition
+from peercron.core.model.task_kinds import ClassTask
+from peercron.core.model.triggers import ConditionTrigger, EventTrigger, HookTrigger, ProbeTrigger, QueueTrigger
+from peercron.daemon.http.commit import commit
+from peercron.daemon.http.endpoints import serves
+from peercron.daemon.http.request_parameters import fresh_state, with_namespace
+from peercron.daemon.http.worker_runs import WORKER_RUN, WorkerRun
+from peercron.errors import ConfigError, Problem, Refused
+from peercron.formats.api import workers as api
+from peercron.formats.jobspec.parse import read_document
+from peercron.node.jobs_from_modules import import_command, skipped_jobs
+
+
+@serves(api.IMPORT)
+async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Imported:
+    """Make the Python jobs of one module those of the body. They run on the group of the request's worker token.
+
+    The token must have a namespace. Jobs that an earlier request has defined for the module, and that are missing now,
+    are deleted. Jobs of other owners are never changed.
+    """
+    sender: WorkerRun | None = request.get(WORKER_RUN)
+    if sender is None or not sender.group:
+        advice = "peercron token create NAME --scope worker --group GROUP --namespace default"
+        raise Refused("invalid", f"this request needs a worker token with a namespace; create one: {advice}")
+    owner = f"import:{body.module}@{sender.namespace}/{sender.group}"
+    tables = [{**table, "workers": [sender.group]} for table in body.jobs]
+    document = await asyncio.to_thread(read_document, {"version": 1, "owner": owner, "jobs": tables})
+    problems = [Problem(spec.key, text) for spec in document.specs for text in _beyond(spec.definition, sender)]
+    if problems:
+        raise ConfigError(problems)
+    state = await fresh_state(request)
+    skipped, command = skipped_jobs(state, document), import_command(state, document)
+    changed = int((await commit(request, command)).value or 0) if command is not None else 0
+    return {"changed": changed, "skipped": [{"job": key, "reason": reason} for key, reason in skipped.items()]}
+
+
+def _beyond(definition: Definition, sender: WorkerRun) -> Iterator[str]:
+    """Yield the ways in which a job would reach beyond the sender's group and namespace."""
+    trigger = definition.trigger
+    names = [definition.key, *definition.after, definition.lock, definition.queue]
+    if isinstance(trigger, EventTrigger | QueueTrigger):
+        names.append(f"{trigger.namespace}/{trigger.name}")
+    for name in map(with_namespace, filter(None, names)):
+        if name.partition("/")[0] != sender.namespace:
+            yield f"{name} is outside the token's namespace, {sender.namespace}"
+    if not isinstance(definition.task, ClassTask):
+        yield "must be a Python job"
+    has_secret = isinstance(trigger, HookTrigger) and trigger.secret is not None
+    if (
+        isinstance(trigger, ConditionTrigger | ProbeTrigger)
+        or has_secret
+        or definition.ping
+        or definition.ping_reference
+    ):
+        yield (
+            "a worker token cannot set when, a probe, webhook_secret or ping, because the members carry them out; "
+            "define this job in a jobs.toml with `class` and `workers`"
+        )

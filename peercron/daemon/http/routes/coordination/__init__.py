@@ -1,0 +1,1 @@
+"""Routes of locks, queues and shared state."""

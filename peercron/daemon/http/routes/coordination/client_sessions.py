@@ -1,0 +1,72 @@
+"""Routes of client sessions. Locks and deliveries that a program takes in a session end with the session."""
+
+from __future__ import annotations
+
+from aiohttp import web
+
+from peercron.core.commands.leases import CloseClient, OpenClient
+from peercron.core.model.leases import LeaseKind
+from peercron.daemon.http.commit import commit, was_committed_before
+from peercron.daemon.http.endpoints import Reply, serves
+from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.worker_runs import check_client_session, namespace_of_sender
+from peercron.errors import Refused
+from peercron.formats.api import client_sessions as api
+from peercron.formats.api.endpoint import NoFields, NoQuery
+from peercron.formats.api.field_types import millis
+from peercron.node.commit import TIMEOUT_S
+
+
+@serves(api.LIST)
+async def list_clients(request: web.Request, _: NoQuery) -> api.ClientList:
+    """List the open client sessions, and how many leases each one holds."""
+    state = node_of(request).state
+    held = state.client_leases
+    return {
+        "clients": [
+            {"client": id_, "label": lease.name, "ttl_ms": lease.ttl_ms, "holds": len(held.get(id_, ()))}
+            for id_, lease in state.leases.items()
+            if lease.kind is LeaseKind.CLIENT
+        ]
+    }
+
+
+@serves(api.OPEN)
+async def open_client(request: web.Request, body: api.ClientBody) -> api.ClientOpened:
+    """Open a client session. It ends if it is not renewed within `ttl`.
+
+    `expires_in` is the lifetime in seconds. It is counted from the moment when the client sent the request.
+    """
+    ttl_ms, is_repeated = millis(body.ttl), await was_committed_before(request)
+    client = int((await commit(request, OpenClient(body.label or "", ttl_ms, namespace_of_sender(request)))).value or 0)
+    await check_client_session(request, client)  # a retry gets the first result for its key, whoever asked for that
+    if is_repeated:  # an earlier try of this request opened the session; renew it so that its lifetime starts now
+        ttl_ms = await node_of(request).renew(client, TIMEOUT_S)
+    return {"client": client, "expires_in": ttl_ms / 1_000}
+
+
+@serves(api.RENEW)
+async def renew_client(request: web.Request, _: NoFields) -> Reply[api.ClientRenewed]:
+    """Renew a client session. The new lifetime is counted from when the client sent the request.
+
+    `leases` has the fencing tokens of the leases that end with the session. The list shows the state at the log
+    index in the response's Peercron-Index header. Fails with `stale_token` if the session has ended.
+    """
+    client, node = int(request.match_info["id"]), node_of(request)
+    await check_client_session(request, client)
+    lease = node.state.leases.get(client)
+    if lease is not None and lease.kind is not LeaseKind.CLIENT:
+        raise Refused("stale_token", f"client session {client} has ended")
+    left_ms = await node.renew(client, TIMEOUT_S)
+    leases = list(node.state.client_leases.get(client, ()))
+    renewed: api.ClientRenewed = {"client": client, "expires_in": left_ms / 1_000, "leases": leases}
+    return Reply(renewed, headers={"Peercron-Index": str(node.state.index)})
+
+
+@serves(api.CLOSE)
+async def close_client(request: web.Request, _: NoQuery) -> api.ClientClosed:
+    """Close a client session and release everything that it holds."""
+    client = int(request.match_info["id"])
+    await check_client_session(request, client)
+    await commit(request, CloseClient(client))
+    return {"closed": client}

@@ -1,0 +1,319 @@
+"""Routes of queues: their settings, items (put, peek, receive), deliveries (ack, nack, extend) and dead letters."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Iterator
+from functools import partial
+from itertools import islice
+
+import msgspec
+from aiohttp import web
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.message_queues import (
+    AckItems,
+    DeleteQueue,
+    ExtendDelivery,
+    NackItems,
+    PurgeQueue,
+    PutItem,
+    PutQueue,
+    ReceiveItems,
+    ReplayItems,
+)
+from peercron.core.limits import REASON_LENGTH_MAX
+from peercron.core.model.message_queues import Item, Queue, oldest_ms
+from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.reasons import words
+from peercron.daemon.http.commit import commit, was_committed_before
+from peercron.daemon.http.disconnects import is_disconnected
+from peercron.daemon.http.endpoints import Reply, serves
+from peercron.daemon.http.interfaces import QUEUE_WAITERS, node_of
+from peercron.daemon.http.preconditions import revision_to_replace
+from peercron.daemon.http.request_parameters import (
+    fresh_state,
+    path_key,
+)
+from peercron.daemon.http.response import WAIT_MS_MAX, revision_etag
+from peercron.daemon.http.worker_runs import check_client_session, check_was_issued
+from peercron.errors import ConfigError, Problem, Refused
+from peercron.formats.api import queues as api
+from peercron.formats.api.endpoint import NoQuery
+from peercron.formats.api.field_types import millis
+from peercron.node.commit import TIMEOUT_S
+from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.node.queue_waiters import ReceiveRequest, receive_items
+from peercron.units import format_duration
+from peercron.views import json_rows
+from peercron.views.name_pagination import page_of_names
+
+
+@serves(api.LIST)
+async def list_queues(request: web.Request, query: api.QueuesQuery) -> api.QueueList:
+    """List the queues with their item counts and settings, in order of name. ?namespace= selects one namespace.
+
+    If there are more queues than `limit`, the response has `next`. Give it as `after` to get the next page.
+    """
+    state = node_of(request).state
+    chosen = {queue.key: queue for queue in state.queues.values() if query.namespace in (None, queue.namespace)}
+    names, more = page_of_names(chosen, query.after, query.limit)
+    queues = await list_cooperatively(queue_view(state, chosen[key]) for key in names)
+    page: api.QueueList = {"queues": queues, "total": len(chosen)}
+    if more:
+        page["next"] = more["next"]
+    return page
+
+
+@serves(api.GET)
+async def get_queue(request: web.Request, _: NoQuery) -> api.QueueView:
+    """Read the item counts and the settings of a queue."""
+    state = node_of(request).state
+    return queue_view(state, _find_queue(state, path_key(request)))
+
+
+def queue_view(state: ClusterState, queue: Queue) -> api.QueueView:
+    """Return the JSON of a queue."""
+    index = queue_index(state, queue.key)
+    oldest = oldest_ms(state.items.get(queue.key, {}).values(), state.now_ms)
+    return {
+        "namespace": queue.namespace,
+        "name": queue.name,
+        "items": len(index.items),
+        "ready": index.ready,
+        "delayed": index.delayed,
+        "in_flight": index.in_flight,
+        "behind": index.behind,
+        "oldest_at": json_rows.instant(oldest),
+        "dead": len(state.items.get(f"{queue.namespace}/{queue.dead_letter_name}", ())),
+        "visibility": format_duration(queue.visibility_ms),
+        "max_attempts": queue.max_attempts,
+        "dead_letters": queue.dead_letter_name,
+        "revision": queue.revision,
+    }
+
+
+def _find_queue(state: ClusterState, key: str) -> Queue:
+    queue = state.queues.get(key)
+    if queue is None:
+        raise Refused("not_found", f"queue {key} does not exist")
+    return queue
+
+
+@serves(api.PUT)
+async def put_queue(request: web.Request, body: api.QueueBody) -> Reply[api.QueueView]:
+    """Create a queue, or replace its settings. A missing setting gets its default."""
+    key = path_key(request)
+    command = PutQueue(
+        *_namespace_and_name(request),
+        millis(body.visibility),
+        body.max_attempts,
+        body.dead_letters or "",
+        await revision_to_replace(request, lambda state: state.queues[key].revision if key in state.queues else 0),
+    )
+    done = await commit(request, command)
+    state = node_of(request).state
+    view = queue_view(state, _find_queue(state, key))
+    return Reply(view, headers=revision_etag(int(done.value or 0)))
+
+
+@serves(api.DELETE)
+async def delete_queue(request: web.Request, _: NoQuery) -> api.QueueDeleted:
+    """Delete an empty queue and its settings."""
+    await commit(request, DeleteQueue(*_namespace_and_name(request)))
+    return {"deleted": path_key(request)}
+
+
+@serves(api.PUT_ITEM)
+async def put_item(request: web.Request, body: api.ItemBody) -> Reply[api.ItemPut]:
+    """Put an item into a queue: `payload` (any JSON) or `payload_base64` (bytes). The response has the item's id.
+
+    `key` prevents duplicates: the item is not added if the queue has an item with the same key. The key stays in use
+    for a while after that item was acked or became a dead letter. For a duplicate, the response has status 200 instead
+    of 201, and the id of the earlier item.
+    """
+    payload, is_binary = _payload(body)
+    command = PutItem(
+        *_namespace_and_name(request),
+        payload,
+        is_binary,
+        key=body.key or "",
+        priority=body.priority,
+        group=body.group or "",
+        delay_ms=millis(body.delay),
+    )
+    done = await commit(request, command)
+    id_ = int(done.value or 0)
+    is_new = id_ >= done.index
+    return Reply({"queue": path_key(request), "id": id_}, status=201 if is_new else 200)
+
+
+def _payload(body: api.ItemBody) -> tuple[bytes, bool]:
+    """Return the payload of a new item, and whether it is binary (not JSON)."""
+    if (body.payload is msgspec.UNSET) == (body.payload_base64 is msgspec.UNSET):
+        raise ConfigError([Problem("payload", "exactly one of payload (any JSON) and payload_base64 is required")])
+    if body.payload_base64 is msgspec.UNSET:
+        return msgspec.json.encode(body.payload), False
+    return base64.b64decode(body.payload_base64), True
+
+
+@serves(api.PEEK)
+async def peek(request: web.Request, query: api.PeekQuery) -> api.Peeked:
+    """List items without receiving them, the next ones first.
+
+    The field `state` of an item is "ready", or says why the item cannot be received now.
+    """
+    state, key = await fresh_state(request), path_key(request)
+    _find_queue(state, key)
+    return {"queue": key, "items": await list_cooperatively(_peeked_items(state, key, query.limit))}
+
+
+def _peeked_items(state: ClusterState, key: str, limit: int) -> Iterator[api.PeekedItem]:
+    index, now_ms = queue_index(state, key), state.now_ms
+    ready = {item.id: item for item in index.first(limit)}
+    others = (item for item in tuple(index.items.values()) if item.id not in ready)
+    for item in ready.values():
+        yield {**item_view(item), "state": "ready"}
+    for item in islice(others, limit - len(ready)):
+        item_state: api.ItemState = (
+            "in_flight" if item.token else "delayed" if item.not_before_ms > now_ms else "behind"
+        )
+        yield {**item_view(item), "state": item_state}
+
+
+def item_view(item: Item) -> api.ItemView:
+    """Return the JSON of an item. A binary payload is in `payload_base64`, any other in `payload`."""
+    payload: api.ItemPayload = (
+        {"payload_base64": base64.b64encode(item.payload).decode()}
+        if item.binary
+        else {"payload": msgspec.Raw(item.payload)}
+    )
+    return {
+        "id": item.id,
+        **payload,
+        "key": item.key,
+        "group": item.group,
+        "priority": item.priority,
+        "attempts": item.attempts,
+        "put_at": json_rows.instant(item.put_ms),
+        "not_before": json_rows.instant(item.not_before_ms),
+        "origin": item.origin,
+        "reason": words(item.reason),
+    }
+
+
+@serves(api.GET_ITEM)
+async def get_item(request: web.Request, _: NoQuery) -> api.ItemView:
+    """Read one item of a queue, even if it is in flight or delayed."""
+    state, key = await fresh_state(request), path_key(request)
+    item = state.items.get(key, {}).get(int(request.match_info["id"]))
+    if item is None:
+        raise Refused("not_found", f"queue {key} has no item {request.match_info['id']}")
+    return item_view(item)
+
+
+@serves(api.RECEIVE)
+async def receive(request: web.Request, body: api.ReceiveBody) -> api.Received:
+    """Receive up to `max` items, and wait up to `wait` for the first one. If none arrives, the token is null.
+
+    The response has the token of the delivery. Use it to ack, nack or extend the items within `expires_in` seconds;
+    after that they are delivered again. Items of one group are delivered one at a time, in order.
+    """
+    await check_client_session(request, body.client)
+    command = ReceiveItems(
+        *_namespace_and_name(request),
+        body.max,
+        millis(body.visibility),
+        body.owner or "",
+        body.client,
+    )
+    wait_ms = min(WAIT_MS_MAX, millis(body.wait))
+    is_repeated = await was_committed_before(request)
+    wanted = ReceiveRequest(
+        command,
+        wait_ms / 1_000,
+        commit=partial(commit, request),
+        was_committed_before=partial(was_committed_before, request),
+        is_abandoned=partial(is_disconnected, request),
+    )
+    token = await receive_items(request.app[QUEUE_WAITERS], wanted)
+    node = node_of(request)
+    delivery = node.state.deliveries.get(token) if token is not None else None
+    if token is None or delivery is None:
+        return {"token": None, "items": []}
+    # A retry gets the same delivery as the first try. Restart the visibility timeout, which has run since that try.
+    left_ms = await node.renew(token, TIMEOUT_S) if is_repeated else node.state.leases[token].ttl_ms
+    items = [item_view(node.state.items[delivery.queue][id_]) for id_ in delivery.items]
+    return {"token": token, "expires_in": left_ms / 1_000, "items": items}
+
+
+async def _ack(request: web.Request, body: api.AckBody) -> api.Settled:
+    """Acknowledge items: they are done and leave the queue. Without `items`, acknowledge the whole delivery."""
+    done = await commit(request, AckItems(body.token, await _chosen_items(request, body)))
+    return {"token": body.token, "left": int(done.value or 0)}
+
+
+async def _nack(request: web.Request, body: api.NackBody) -> api.Settled:
+    """Put received items back into the queue. After its last attempt, an item becomes a dead letter instead.
+
+    Without `items`, all items of the delivery are put back.
+    """
+    reason = (body.reason or "")[:REASON_LENGTH_MAX]
+    items = await _chosen_items(request, body)
+    done = await commit(request, NackItems(body.token, items, millis(body.delay), reason))
+    return {"token": body.token, "left": int(done.value or 0)}
+
+
+async def _extend(request: web.Request, body: api.ExtendBody) -> api.Extended:
+    """Restart the visibility timeout of a delivery. With `visibility`, the timeout also gets a new duration."""
+    await _check_delivery(request, body.token)
+    visibility_ms = millis(body.visibility)
+    lease = node_of(request).state.leases.get(body.token)
+    if visibility_ms and lease is not None and lease.ttl_ms != visibility_ms:
+        await commit(request, ExtendDelivery(body.token, visibility_ms))
+    # A renewal needs no log entry. It is refused if the delivery has ended or its timeout has passed.
+    left_ms = await node_of(request).renew(body.token, TIMEOUT_S)
+    return {"token": body.token, "expires_in": left_ms / 1_000}
+
+
+# Each of these actions has a route for a delivery, and one for a single item.
+ack, ack_item = serves(api.ACK)(_ack), serves(api.ACK_ITEM)(_ack)
+nack, nack_item = serves(api.NACK)(_nack), serves(api.NACK_ITEM)(_nack)
+extend, extend_item = serves(api.EXTEND)(_extend), serves(api.EXTEND_ITEM)(_extend)
+
+
+async def _chosen_items(request: web.Request, body: api.AckBody) -> tuple[int, ...]:
+    """Check the token, and return the item ids from the path or the body. Empty: all items of the delivery."""
+    await _check_delivery(request, body.token)
+    if isinstance(body, api.AckItemsBody | api.NackItemsBody):
+        return tuple(body.items or ())
+    return (int(request.match_info["id"]),)
+
+
+async def _check_delivery(request: web.Request, token: int) -> None:
+    """Raise Refused if the token belongs to another queue, or to something else, such as a lock."""
+    await check_was_issued(request, token)
+    state = node_of(request).state
+    delivery = state.deliveries.get(token)
+    if delivery is not None and delivery.queue != path_key(request):
+        raise Refused("stale_token", f"delivery {token} belongs to queue {delivery.queue}")
+    if delivery is None and token in state.leases:
+        raise Refused("stale_token", f"{token} is not the token of a delivery")
+
+
+@serves(api.PURGE)
+async def purge(request: web.Request, _: NoQuery) -> api.Purged:
+    """Delete all items of a queue, also those in flight."""
+    done = await commit(request, PurgeQueue(*_namespace_and_name(request)))
+    return {"queue": path_key(request), "purged": int(done.value or 0)}
+
+
+@serves(api.REPLAY)
+async def replay(request: web.Request, body: api.ReplayBody) -> api.Replayed:
+    """Move up to `max` dead letters back into their queue, the oldest first."""
+    done = await commit(request, ReplayItems(*_namespace_and_name(request), body.max))
+    return {"queue": path_key(request), "replayed": int(done.value or 0)}
+
+
+def _namespace_and_name(request: web.Request) -> tuple[str, str]:
+    return request.match_info["namespace"], request.match_info["name"]

@@ -1,0 +1,1 @@
+"""Routes that define and run jobs."""

@@ -1,0 +1,103 @@
+"""Routes of schedulers that run inside applications, such as `peercron.contrib.apscheduler`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aiohttp import web
+
+from peercron.core.commands.application_jobs import ClaimRun, DeclareJob, FinishClaimedRun, OpenScheduler, WithdrawJob
+from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX, REASON_LENGTH_MAX
+from peercron.core.model.application_jobs import ENDED, OWNER, ClaimOutcome
+from peercron.core.model.jobs import Definition
+from peercron.core.model.policies import Notify
+from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import ApplicationTask
+from peercron.core.model.triggers import ManualTrigger
+from peercron.core.queries.application_jobs import settled_claim
+from peercron.daemon.http.commit import commit
+from peercron.daemon.http.endpoints import serves
+from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.request_parameters import fresh_state, with_namespace
+from peercron.daemon.http.worker_runs import WORKER_RUN, check_client_session, check_namespace
+from peercron.errors import Refused
+from peercron.formats.api import application_jobs as api
+from peercron.formats.api.field_types import millis
+from peercron.views.application_jobs import application_job, changes
+
+#: The owner of the jobs of `peercron.apscheduler`. The token of an application can replace no other job.
+OLD_ADAPTER: Final = "apscheduler"
+
+
+@serves(api.OPEN)
+async def open_scheduler(request: web.Request, body: api.SchedulerBody) -> api.SchedulerOpened:
+    """Open the session of a scheduler inside an application. When the session ends, its live runs are lost."""
+    check_namespace(request, body.namespace)
+    done = await commit(request, OpenScheduler(body.namespace, body.label, millis(body.ttl)))
+    return {"scheduler": int(done.value or 0)}
+
+
+@serves(api.CHANGES)
+async def list_application_jobs(request: web.Request, query: api.ChangesQuery) -> api.Changes:
+    """List the application jobs of a namespace that have changed since an earlier response."""
+    check_namespace(request, query.namespace)
+    await check_client_session(request, query.scheduler)
+    return changes(await fresh_state(request), query.namespace, position=query.position, scheduler=query.scheduler)
+
+
+@serves(api.DECLARE)
+async def declare_application_job(request: web.Request, body: api.DeclareBody) -> api.Declared:
+    """Create or change a job that an application times and runs itself."""
+    namespace, _, name = with_namespace(body.job).partition("/")
+    check_namespace(request, namespace)
+    await check_client_session(request, body.scheduler)
+    if WORKER_RUN in request and body.replaces_owner not in ("", OLD_ADAPTER):
+        raise Refused("forbidden", f"permission denied: a worker token can replace only jobs of {OLD_ADAPTER}")
+    task = ApplicationTask(body.function, body.schedule, body.version, body.max_instances, body.store, body.data)
+    notify = Notify(tuple(body.notify or ()))
+    definition = Definition(name, ManualTrigger(), task, namespace, OWNER, description=body.description, notify=notify)
+    await commit(
+        request,
+        DeclareJob(
+            definition, body.scheduler, body.next_ms, body.timing, body.resume, body.if_exists, body.replaces_owner
+        ),
+    )
+    return {"job": application_job(node_of(request).state, definition.key)}
+
+
+@serves(api.WITHDRAW)
+async def withdraw_application_job(request: web.Request, body: api.WithdrawBody) -> api.Declared:
+    """End a job that its application has removed. Its live runs go on."""
+    key = with_namespace(body.job)
+    check_namespace(request, key.partition("/")[0])
+    await commit(request, WithdrawJob(key))
+    return {"job": application_job(node_of(request).state, key)}
+
+
+@serves(api.CLAIM)
+async def claim_run(request: web.Request, body: api.ClaimBody) -> api.Claimed:
+    """Ask for the right to run a slot of an application job. Only one claim of a slot is granted."""
+    await check_client_session(request, body.scheduler)
+    key, state = with_namespace(body.job), node_of(request).state
+    check_namespace(request, key.partition("/")[0])
+    uid = state.job_uids.get(key, "")
+    # Most claims come too late. These need no entry in the log.
+    result = settled_claim(state, state.jobs[uid], body.scheduler, body.due_ms) if uid in state.application_jobs else ""
+    if result != ClaimOutcome.TAKEN:
+        claim = ClaimRun(
+            key, body.scheduler, body.version, body.due_ms, body.slot_ms, body.next_ms or ENDED, body.missed
+        )
+        result = str((await commit(request, claim)).value)
+    job = application_job(node_of(request).state, key)
+    if "/" in result:
+        return {"outcome": ClaimOutcome.GRANTED.value, "run": result, "job": job}
+    return {"outcome": result, "run": None, "job": job}
+
+
+@serves(api.FINISH)
+async def finish_claimed_run(request: web.Request, body: api.FinishBody) -> api.Finished:
+    """Report the outcome of a claimed run. Fails with `stale_token` if the run has ended. Long texts are shortened."""
+    await check_client_session(request, body.scheduler)
+    reason, tail = body.reason[:REASON_LENGTH_MAX], body.output_tail[-OUTPUT_TAIL_BYTES_MAX:]
+    await commit(request, FinishClaimedRun(body.run, body.scheduler, AttemptState(body.outcome), reason, tail))
+    return {"run": body.run}

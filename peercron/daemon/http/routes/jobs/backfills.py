@@ -1,0 +1,92 @@
+"""Route of backfills: run a job for slots in the past."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from aiohttp import web
+
+from peercron.core.apply.backfill import JUDGED_LEVEL, slots_to_run
+from peercron.core.apply.ledger import run_id_of_request
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.runs import Backfill
+from peercron.core.limits import QUEUED_SLOTS_MAX
+from peercron.core.model.jobs import Job
+from peercron.core.queries.runs import find_run
+from peercron.core.schedule.calendars import schedule_of
+from peercron.core.schedule.slots import slots_between
+from peercron.daemon.http.commit import commit, was_committed_before
+from peercron.daemon.http.endpoints import Reply, serves
+from peercron.daemon.http.interfaces import CLOCK, node_of
+from peercron.daemon.http.request_parameters import fresh_state
+from peercron.daemon.http.routes.jobs.jobs import find_job, job_key
+from peercron.errors import ConfigError, Problem
+from peercron.formats.api import jobs as api
+from peercron.node.backfill_slots import unsuccessful_slots
+from peercron.units import parse_instant_ms
+from peercron.views import json_rows
+
+
+@serves(api.BACKFILL)
+async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Backfilled]:
+    """Run a job for its past slots between `from` and `to` (both inclusive).
+
+    Slots with a live run are left out. Unless `force` is set, a slot is also left out if it has succeeded with all
+    later steps of its flow, or if one of these steps is live. If the ledger and the history no longer tell that, the
+    request is refused with `conflict`. `dry_run` only lists the slots.
+
+    If the job's runs begin flows, at most `at_once` of these flows run at the same time. If they begin no flows,
+    the job's `overlap` decides whether the slots run one after the other.
+    """
+    is_retry = not body.dry_run and await was_committed_before(request)
+    state = await fresh_state(request)
+    job, judged_index = find_job(state, job_key(request)), state.index
+    slots = _slots(request, job, body)
+    if body.force or is_retry:  # a retry gets the result of its first try, whatever its command says
+        chosen = slots_to_run(state, job, slots, force=body.force)
+        command = Backfill(job.key, slots, body.force, body.at_once)
+    else:
+        chosen = await unsuccessful_slots(node_of(request), job, slots)
+        command = _judged(state, job, Backfill(job.key, chosen, at_once=body.at_once), judged_index)
+    if body.dry_run or not (chosen or is_retry):
+        return Reply(_view(job, slots, chosen, []))
+    done = await commit(request, command)
+    runs = [f"{run_id_of_request(job.uid, done.index)}-{number}" for number in range(int(done.value or 0))]
+    # Respond with the slots that really got runs. They may differ from the choice above, for example if an earlier try
+    # of this request has already created the runs.
+    state = node_of(request).state
+    chosen = tuple([run.slot_ms for run_id in runs if (run := find_run(state, run_id)) is not None])
+    return Reply(_view(job, slots, chosen, runs), status=202)
+
+
+def _judged(state: ClusterState, job: Job, command: Backfill, index: int) -> Backfill:
+    """Return the command in a form that also runs a slot whose first step has succeeded."""
+    if state.level >= JUDGED_LEVEL:
+        return replace(command, judged_index=index)
+    return replace(command, force=slots_to_run(state, job, command.slots, force=False) != command.slots)
+
+
+def _view(job: Job, slots: tuple[int, ...], chosen: tuple[int, ...], runs: list[str]) -> api.Backfilled:
+    return {
+        "job": job.key,
+        "left_out": [json_rows.instant(slot) for slot in slots if slot not in chosen],
+        "slots": [json_rows.instant(slot) for slot in chosen],
+        "runs": runs,
+    }
+
+
+def _slots(request: web.Request, job: Job, body: api.BackfillBody) -> tuple[int, ...]:
+    """Return the job's slots in the range. Raises ConfigError if there are none, or too many for one request."""
+    from_ms, to_ms = parse_instant_ms(body.from_), parse_instant_ms(body.to)
+    if from_ms < 0:
+        raise ConfigError([Problem("from", "must be in 1970 or later")])
+    if not from_ms <= to_ms <= request.app[CLOCK].wall_ms():
+        raise ConfigError([Problem("to", "must be in the past, and not before `from`")])
+    schedule = schedule_of(job, node_of(request).state.calendars)
+    slots = slots_between(schedule, from_ms - 1, to_ms, job.uid, QUEUED_SLOTS_MAX + 1)
+    if not slots:
+        raise ConfigError([Problem("from", f"job {job.key} has no slot between `from` and `to`")])
+    if len(slots) > QUEUED_SLOTS_MAX:
+        last = json_rows.instant(slots[-2])
+        raise ConfigError([Problem("to", f"more than {QUEUED_SLOTS_MAX} slots; must be {last} or earlier")])
+    return slots

@@ -1,0 +1,56 @@
+"""Routes of calendars. A calendar is a named set of days that jobs include or exclude.
+
+A day is written 2026-12-25, 2026-12-24..2027-01-01 (a range), 12-25 (every year) or sat (every week).
+"""
+
+from __future__ import annotations
+
+from aiohttp import web
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
+from peercron.daemon.http.commit import commit
+from peercron.daemon.http.endpoints import serves
+from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.preconditions import expected_existence
+from peercron.daemon.http.request_parameters import fresh_state
+from peercron.errors import Refused
+from peercron.formats.api import pools_and_calendars as api
+from peercron.formats.api.endpoint import NoQuery
+
+
+def calendar_view(state: ClusterState, name: str) -> api.Calendar:
+    """Return the JSON of a calendar, with its days as they were written."""
+    return {"name": name, "days": list(state.calendars[name])}
+
+
+@serves(api.LIST_CALENDARS)
+async def list_calendars(request: web.Request, _: NoQuery) -> api.CalendarList:
+    """List the calendars in order of name."""
+    state = await fresh_state(request)
+    return {"calendars": [calendar_view(state, name) for name in sorted(state.calendars)]}
+
+
+@serves(api.GET_CALENDAR)
+async def get_calendar(request: web.Request, _: NoQuery) -> api.Calendar:
+    """Read a calendar."""
+    state, name = await fresh_state(request), request.match_info["name"]
+    if name not in state.calendars:
+        raise Refused("not_found", f"calendar {name} does not exist", state.index)
+    return calendar_view(state, name)
+
+
+@serves(api.PUT_CALENDAR)
+async def put_calendar(request: web.Request, body: api.CalendarBody) -> api.Calendar:
+    """Create a calendar or replace its days."""
+    name = request.match_info["name"]
+    await commit(request, SetCalendar(name, tuple(body.days), expected_existence(request, "calendar")))
+    return calendar_view(node_of(request).state, name)
+
+
+@serves(api.DELETE_CALENDAR)
+async def delete_calendar(request: web.Request, _: NoQuery) -> api.RowDeleted:
+    """Delete a calendar. Refused while a job uses it."""
+    name = request.match_info["name"]
+    await commit(request, DeleteCalendar(name))
+    return {"deleted": name}

@@ -1,0 +1,206 @@
+"""Routes of external triggers: webhooks and events start jobs."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Mapping
+from types import MappingProxyType
+from typing import Any, Final, NamedTuple
+
+from aiohttp import web
+
+from peercron.core.apply.idempotency import RESEND_LEVEL
+from peercron.core.apply.ledger import run_id_of_event
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.external_triggers import CallHook, EmitEvent, StagePayload
+from peercron.core.feature_level import SINCE
+from peercron.core.limits import PAYLOAD_BYTES_MAX, PAYLOAD_PART_BYTES_MAX
+from peercron.core.model.incoming_payloads import Payload
+from peercron.core.model.params import flaw
+from peercron.core.model.task_kinds import CommandTask, EnvEntry
+from peercron.core.model.tokens import Scope
+from peercron.core.model.triggers import HookTrigger
+from peercron.core.queries.jobs_by_topic import event_topic
+from peercron.core.queries.runs import skip_reason
+from peercron.core.reasons import first_code, words
+from peercron.daemon.http.auth import CALLER, authorize, caller_of
+from peercron.daemon.http.body_fields import json_body, parse_json
+from peercron.daemon.http.commit import commit, was_committed_before
+from peercron.daemon.http.endpoints import Reply, serves
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.interfaces import CLOCK, node_of
+from peercron.daemon.http.origin_and_host_checks import check_host
+from peercron.daemon.http.request_parameters import fresh_state, with_namespace
+from peercron.daemon.http.routes.jobs.jobs import find_job, job_key
+from peercron.daemon.http.routes.jobs.runs import started_run
+from peercron.daemon.http.webhook_bodies import (
+    EVENT_HEADERS,
+    FORM,
+    all_params,
+    fitting_params,
+    json_in_form,
+    read_event,
+    read_form,
+)
+from peercron.daemon.http.webhook_signatures import NOT_SIGNED, SIGNATURE_HEADERS, flaw_of_signature
+from peercron.errors import ConfigError, NoLeader, OutcomeUnknown, Problem, Refused
+from peercron.execution.shepherd.environment import resolve
+from peercron.formats.api import external_triggers as api
+from peercron.formats.api.endpoint import NoQuery
+from peercron.formats.api.jobs import RunBody
+from peercron.formats.api.runs import StartedRun
+from peercron.formats.jobspec.params import read_params
+from peercron.node.commit import propose
+from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.system.host.references import Unresolved
+
+#: GitHub sends this event when the webhook is created. It only tests the connection, so it starts no run.
+PING: Final = "ping"
+#: A form may be three times as long as the payload in it, because of its escapes.
+FORM_BYTES_MAX: Final = 3 * PAYLOAD_BYTES_MAX + 1_024
+#: Lowest feature level at which runs have payloads.
+PAYLOAD_LEVEL: Final = SINCE[StagePayload]
+
+
+class HookCall(NamedTuple):
+    """The body of an authorized webhook call."""
+
+    #: The JSON or the HTML form that was sent.
+    payload: bytes = b""
+    content_type: str = ""
+    fields: Mapping[str, Any] = MappingProxyType({})
+
+
+@serves(api.CALL_HOOK)
+async def call_hook(request: web.Request, _: NoQuery) -> api.Pong | Reply[StartedRun]:
+    """Run a job by its webhook. The request's body, JSON or an HTML form, becomes the run's payload. The fields of the
+    body become its params. Fields that exceed the limits of params are only in the payload.
+
+    If the job has a `webhook_secret`, the request needs a valid signature and no token. Otherwise it needs a token with
+    scope run, if the cluster has tokens. GitHub's `ping` event starts no run.
+
+    If the job is paused, or its overlap policy skips the run, the answer is 409 with the code `not_ready`. The same
+    call can then be sent again, also with the same Idempotency-Key.
+    """
+    key, state = job_key(request), await fresh_state(request)
+    job = state.jobs.get(state.job_uids.get(key, ""))
+    trigger = job.definition.trigger if job is not None else None
+    secret = trigger.secret if isinstance(trigger, HookTrigger) else None
+    if secret is None:
+        check_host(request)
+        await authorize(request, Scope.RUN)
+        job = find_job(state, key)
+    assert job is not None, "a secret was found, so its job exists"
+    if request.content_type == FORM:
+        request = request.clone(client_max_size=FORM_BYTES_MAX)
+    call = await _read_call(request, secret)
+    if secret is not None:
+        request[CALLER] = f"webhook {key}"
+    event = read_event(request.headers, call.fields)
+    if event.name == PING and "X-GitHub-Event" in request.headers:
+        return api.Pong(event=PING)
+    if node_of(request).state.level < PAYLOAD_LEVEL:
+        done = await commit(request, CallHook(key, all_params(call.fields)))
+    else:
+        params, left_out = fitting_params(call.fields, job.definition.task, of_service=bool(event.name))
+        upload, rest = await _upload(request, call.payload)
+        payload = Payload((rest,) if rest else (), call.content_type, event.name, event.id, left_out)
+        done = await commit(request, CallHook(key, params, payload if payload != Payload() else None, upload))
+    _refuse_if_skipped(node_of(request).state, str(done.value), done.index)
+    return Reply(started_run(node_of(request).state, str(done.value)), status=202)
+
+
+def _refuse_if_skipped(state: ClusterState, run_id: str, index: int) -> None:
+    """Raise Refused if the call has started no run. Senders of webhooks look only at the status of the answer."""
+    reason = skip_reason(state, run_id)
+    if reason is None:
+        return
+    advice = "send the call again later" + ("" if state.level >= RESEND_LEVEL else ", with another Idempotency-Key")
+    if "overlap" in first_code(reason):
+        advice += ', or let calls wait with overlap = "queue_all"'
+    raise Refused("not_ready", f"run {run_id} was skipped: {words(reason)}; {advice}", index)
+
+
+@serves(api.EMIT_EVENT)
+async def emit_event(request: web.Request, body: RunBody) -> api.Emitted:
+    """Emit an event. It starts the jobs that wait for it, with the `params` of the body.
+
+    Paused jobs do not start. The overlap policy of each job applies, too. `skipped` lists the jobs that did not start.
+    """
+    key = with_namespace(request.match_info["name"])
+    params = read_params(body.params)
+    if problem := words(flaw(params, CommandTask())):  # check the params even if no job waits for the event
+        raise ConfigError([Problem(*problem.split(": ", 1))])
+    namespace, _, name = key.partition("/")
+    done = await commit(request, EmitEvent(namespace, name, params))
+    emitted: api.Emitted = {"event": key, "jobs": int(done.value or 0)}
+    state = node_of(request).state
+    async for uid in iterate_cooperatively(tuple(state.listening.get(event_topic(namespace, name), ()))):
+        reason = skip_reason(state, run_id_of_event(uid, done.index))
+        if reason is not None and uid in state.jobs:
+            emitted.setdefault("skipped", []).append({"job": state.jobs[uid].key, "reason": words(reason)})
+    return emitted
+
+
+async def _read_call(request: web.Request, secret: EnvEntry | None) -> HookCall:
+    """Read the body of a call. If the job has a secret, check the signature before any JSON is parsed."""
+    if secret is not None and not any(name in request.headers for name in SIGNATURE_HEADERS):
+        raise _forbidden(request, NOT_SIGNED)  # an unsigned body is not even read
+    body, is_form = await request.read(), request.content_type == FORM
+    inner = await asyncio.to_thread(json_in_form, body) if is_form else b""
+    if secret is not None:
+        await _check_signature(request, secret, [body, inner] if inner else [body])
+    if not body:
+        return HookCall()
+    if is_form and secret is None and not any(name in request.headers for name in ("Authorization", *EVENT_HEADERS)):
+        message = "must be application/json; a form needs a signature, an access token or an event header"
+        raise BadRequest("header.Content-Type", message, code="media_type", status=415)
+    if is_form and not inner:
+        return HookCall(body, FORM, await asyncio.to_thread(read_form, body))
+    fields = parse_json(inner) if inner else await json_body(request)
+    if not isinstance(fields, dict):
+        raise ConfigError([Problem("", "must be an object; its keys are the params of the run")])
+    return HookCall(inner or body, "application/json" if inner else request.content_type, fields)
+
+
+async def _check_signature(request: web.Request, secret: EnvEntry, bodies: list[bytes]) -> None:
+    entries = [[secret.name, secret.source.value, secret.value]]
+    try:
+        key = os.fsencode((await asyncio.to_thread(resolve, entries, os.environ))[secret.name])
+    except Unresolved as error:
+        raise Refused("not_ready", f"cannot read webhook_secret on node {node_of(request).name}: {error}") from None
+    if not key:
+        detail = f"webhook_secret is empty on node {node_of(request).name}, so no signature can be checked"
+        raise Refused("not_ready", detail)
+    if problem := flaw_of_signature(request.headers, bodies, key, request.app[CLOCK].wall_ms() / 1_000):
+        raise _forbidden(request, problem)
+
+
+def _forbidden(request: web.Request, problem: str) -> BadRequest:
+    sent = next((name for name in SIGNATURE_HEADERS if name in request.headers), SIGNATURE_HEADERS[0])
+    return BadRequest(f"header.{sent}", problem, code="forbidden", status=403)
+
+
+async def _upload(request: web.Request, payload: bytes) -> tuple[int, bytes]:
+    """Commit all parts of a payload except the last one. Return the upload's id and the last part.
+
+    The id is 0 if no upload is needed: the payload has only one part, or an earlier try of this request was committed.
+
+    If no earlier try has started the run, a retry commits all parts again, because an upload expires after a minute.
+    The parts therefore do not use the request's Idempotency-Key: the cluster would skip them as duplicates.
+    """
+    if len(payload) > PAYLOAD_BYTES_MAX:
+        raise Refused("too_large", f"body: must have at most {PAYLOAD_BYTES_MAX} bytes, not {len(payload)}")
+    if len(payload) <= PAYLOAD_PART_BYTES_MAX or await was_committed_before(request):
+        return 0, payload[:PAYLOAD_PART_BYTES_MAX]
+    upload, starts = 0, range(0, len(payload), PAYLOAD_PART_BYTES_MAX)
+    for part, start in enumerate(starts[:-1]):
+        data = payload[start : start + PAYLOAD_PART_BYTES_MAX]
+        try:
+            upload = int(
+                (await propose(node_of(request), StagePayload(upload, part, data), by=caller_of(request))).value or 0
+            )
+        except OutcomeUnknown:
+            raise NoLeader from None  # no run was started, so the client can safely send the whole request again
+    return upload, payload[starts[-1] :]

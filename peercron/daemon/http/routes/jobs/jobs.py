@@ -1,0 +1,387 @@
+"""Routes of jobs: create, read, change, move, delete and run them; their pauses, next slots, runs and past outcomes."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from itertools import islice
+from typing import Any, cast
+from urllib.parse import quote
+
+from aiohttp import web
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands import Command
+from peercron.core.commands.jobs import DeleteJob, FailBack, MoveJob, PauseJob, PutJob, ResumeJob
+from peercron.core.commands.runs import RunJob
+from peercron.core.limits import INSTANT_MS_MAX
+from peercron.core.model.jobs import Job
+from peercron.core.model.policies import Mode
+from peercron.core.model.slice_mode import is_leaderless
+from peercron.core.model.triggers import CronTrigger
+from peercron.core.preconditions import ANY_REVISION
+from peercron.core.queries.job_nodes import owner
+from peercron.core.queries.runs import entries_of, runs_of
+from peercron.core.reasons import words
+from peercron.core.reconciler.slice_mode import guard_band_conflict
+from peercron.core.schedule.calendars import schedule_of
+from peercron.core.schedule.in_words import schedule_in_words
+from peercron.core.schedule.moved_slots import origins_of, skipped_slots
+from peercron.core.schedule.slots import next_slot
+from peercron.core.schedule.zones import zone_named
+from peercron.daemon.http.auth import caller_of
+from peercron.daemon.http.body_fields import json_body
+from peercron.daemon.http.commit import commit
+from peercron.daemon.http.endpoints import Reply, serves
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.interfaces import CLOCK, node_of
+from peercron.daemon.http.job_bodies import json_or_toml, only_job
+from peercron.daemon.http.preconditions import expected_revision, revision_to_delete, revision_to_replace
+from peercron.daemon.http.request_parameters import (
+    fresh_state,
+    with_namespace,
+)
+from peercron.daemon.http.response import encoded_list, revision_etag
+from peercron.daemon.http.routes.jobs.runs import started_run
+from peercron.daemon.http.routes.monitoring.status import end_of_pause
+from peercron.daemon.overview.job_preview import preview
+from peercron.errors import ConfigError, JobNotFound, Problem
+from peercron.formats.api import jobs as api
+from peercron.formats.api.endpoint import NoFields, NoQuery
+from peercron.formats.api.parameters import instant_ms
+from peercron.formats.api.runs import RunList, StartedRun
+from peercron.formats.jobspec.params import read_params
+from peercron.formats.jobspec.parse import JobSpec, read_job
+from peercron.formats.jobspec.references import with_references_apart
+from peercron.formats.jobspec.render import render_job
+from peercron.node.cooperative_iteration import filter_cooperatively, list_cooperatively
+from peercron.views import json_rows
+from peercron.views.explain import explain
+from peercron.views.job_pagination import is_uid, place_after, uids_in_order
+
+#: Lowest feature level at which the state records who paused a job.
+PAUSED_BY_LEVEL = 3
+
+
+def job_key(request: web.Request) -> str:
+    """Return the key of the job in the path. For a job in the namespace "default", the path may have only the name."""
+    return with_namespace(request.match_info["name"])
+
+
+def find_job(state: ClusterState, key: str) -> Job:
+    uid = state.job_uids.get(key)
+    if uid is None:
+        raise JobNotFound(key)
+    return state.jobs[uid]
+
+
+async def chosen_jobs(state: ClusterState, namespace: str | None, owner: str | None, tag: str | None) -> list[Job]:
+    """Return the jobs with this namespace, owner and tag, in order of creation. An argument of None matches any job.
+
+    The jobs are as they were at the call. The state may have changed since.
+    """
+    return await filter_cooperatively(lambda job: json_rows.is_chosen(job, namespace, owner, tag), state.jobs.values())
+
+
+# Routes that read jobs.
+
+
+@serves(api.LIST)
+async def list_jobs(request: web.Request, query: api.JobsQuery) -> api.JobList:
+    """List the jobs in the order in which they were created. ?namespace=, ?owner= and ?tag= select among them.
+
+    If there are more jobs than `limit`, the response has `next`. Give it as `after` to get the next page. Creating or
+    deleting jobs between two requests does not make the pages repeat or skip other jobs.
+    """
+    state, after, limit, offset = node_of(request).state, query.after, query.limit, query.offset
+    filters = query.namespace, query.owner, query.tag
+    if after is not None and not is_uid(after):
+        raise BadRequest("query.after", f"{after!r:.80}: must be the `next` of the previous page")
+    if after is not None and offset:
+        raise BadRequest("query.offset", "cannot be combined with `after`")
+    selects = any(each is not None for each in filters)
+    uids = [job.uid for job in await chosen_jobs(state, *filters)] if selects else uids_in_order(state)
+    start = offset if after is None else place_after(uids, after)
+    found, total = uids[start : start + limit + 1], len(uids)
+    views = (_job_view_with_next_slot(request, state.jobs[uid]) for uid in found[:limit] if uid in state.jobs)
+    page: api.JobList = {"jobs": await encoded_list(views), "total": total}
+    if len(found) > limit:
+        page["next"] = found[limit - 1]
+    return page
+
+
+@serves(api.GET)
+async def get_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
+    """Read a job: its definition as in jobs.toml, and its current state."""
+    job = find_job(node_of(request).state, job_key(request))
+    return Reply(_job_view_in_words(request, job), headers=revision_etag(job.revision))
+
+
+def _job_view_in_words(request: web.Request, job: Job) -> api.JobView:
+    """Return the JSON of a job with `in_words`, a plain-English description of its schedule.
+
+    Lists of jobs omit `in_words`, because it would double the time needed to build the JSON.
+    """
+    view = _job_view_with_next_slot(request, job)
+    if in_words := schedule_in_words(job.definition, job.uid):
+        view["in_words"] = in_words
+    return view
+
+
+def _job_view_with_next_slot(request: web.Request, job: Job) -> api.JobView:
+    """Return the JSON of a job with its next slot.
+
+    For a job that runs without a leader, the state has no next slot, so this node computes it from its own clock.
+    """
+    view = job_view(node_of(request).state, job)
+    if is_leaderless(job.definition) and not job.paused:
+        now_ms = request.app[CLOCK].wall_ms()
+        view["next"] = json_rows.instant(next_slot(job.definition.trigger, now_ms, job.uid))
+    return view
+
+
+def job_view(state: ClusterState, job: Job) -> api.JobView:
+    """Return the JSON of a job from the replicated state: definition, status, and the outcome of the last slot."""
+    return json_rows.job_view(state, job, cast("api.JobDefinition", with_references_apart(render_job(job.definition))))
+
+
+@serves(api.EXPLAIN)
+async def explain_job(request: web.Request, _: NoQuery) -> api.Explanation:
+    """Explain why a job runs or does not run, and which nodes may run it."""
+    state = await fresh_state(request)
+    return explain(state, find_job(state, job_key(request)), request.app[CLOCK].wall_ms())
+
+
+# Routes that create, change and delete jobs.
+
+
+@serves(api.CREATE)
+async def create_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
+    """Create a job from a definition as in jobs.toml. Fails with `conflict` if the name is taken.
+
+    A body in TOML is a jobs.toml with one job.
+    """
+    body = await json_or_toml(request)
+    spec = only_job(body) if request.content_type == api.TOML else read_job(body)
+    return await _put_job(request, spec, revision=0, status=201)
+
+
+@serves(api.PUT)
+async def replace_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
+    """Create or replace a job. The body may repeat the name from the path. In TOML, it is a jobs.toml with one job."""
+    body = await json_or_toml(request)
+    spec = _named_in_path(request, only_job(body)) if request.content_type == api.TOML else _read_spec(request, body)
+
+    def present(state: ClusterState) -> int:
+        return state.jobs[state.job_uids[spec.key]].revision if spec.key in state.job_uids else 0
+
+    revision = await revision_to_replace(request, present)
+    exists = spec.key in node_of(request).state.job_uids
+    return await _put_job(request, spec, revision=revision, status=200 if exists or revision else 201)
+
+
+@serves(api.PATCH)
+async def patch_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
+    """Change some keys of a job with a JSON merge patch (RFC 7396). null removes a key."""
+    patch = await json_body(request)
+    job = find_job(await fresh_state(request), job_key(request))
+    revision = expected_revision(request)
+    spec = _read_spec(request, _merge(render_job(job.definition), patch))
+    return await _put_job(request, spec, revision=job.revision if revision in (None, ANY_REVISION) else revision)
+
+
+@serves(api.MOVE)
+async def move_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
+    """Give a job the `name` and `namespace` in the body. It keeps its uid, its runs and its revisions.
+
+    If the body has further keys, it is the job's whole new definition. Refused if the name is taken, if another job
+    names this one in `after`, or while it has a live run or flow.
+    """
+    body, key, revision = await json_or_toml(request), job_key(request), expected_revision(request)
+    if isinstance(body, dict) and body.keys() <= {"name", "namespace"}:
+        named = read_job(body | {"shell": "true"}).definition  # checks the name; only a whole job can be read
+        command = MoveJob(key, named.namespace, named.name, revision)
+    else:
+        spec = only_job(body) if request.content_type == api.TOML else read_job(_without_view_fields(body))
+        wanted = spec.definition
+        command = MoveJob(key, wanted.namespace, wanted.name, revision, wanted, spec.paused)
+    await commit(request, command)
+    return _saved_job(request, f"{command.namespace}/{command.name}", new=False, status=200, located=True)
+
+
+def _read_spec(request: web.Request, body: Any) -> JobSpec:
+    namespace, _, name = job_key(request).partition("/")
+    return _named_in_path(request, read_job({"name": name, "namespace": namespace} | _without_view_fields(body)))
+
+
+def _without_view_fields(body: Any) -> dict[str, Any]:
+    if not isinstance(body, dict):
+        raise ConfigError([Problem("", "the body must be a JSON object")])
+    return {field: value for field, value in body.items() if field not in api.VIEW_FIELDS}
+
+
+def _named_in_path(request: web.Request, spec: JobSpec) -> JobSpec:
+    if spec.key != (key := job_key(request)):
+        raise ConfigError([Problem("name", f"must be the name in the path, {key}, not {spec.key}")])
+    return spec
+
+
+def _merge(target: Any, patch: Any) -> Any:
+    if not isinstance(patch, dict):
+        return patch
+    merged = dict(target) if isinstance(target, dict) else {}
+    for key, value in patch.items():
+        if value is None:
+            merged.pop(key, None)
+        else:
+            merged[key] = _merge(merged.get(key), value)
+    return merged
+
+
+async def _put_job(
+    request: web.Request, spec: JobSpec, *, revision: int | None, status: int = 200
+) -> Reply[api.JobView]:
+    new = spec.key not in node_of(request).state.job_uids
+    await commit(request, PutJob(spec.definition, revision, spec.paused))
+    return _saved_job(request, spec.key, new=new, status=status, located=status == 201)
+
+
+def _saved_job(request: web.Request, key: str, *, new: bool, status: int, located: bool) -> Reply[api.JobView]:
+    """Return the response to a change of a definition. `located`: it has the header Location."""
+    state = node_of(request).state
+    job = find_job(state, key)
+    view, about = job_view(state, job), preview(state, job.definition, request.app[CLOCK].wall_ms(), job.uid, new=new)
+    if "in_words" in about:
+        view["in_words"] = about["in_words"]
+    if "notes" in about:
+        view["notes"] = about["notes"]
+    location = {"Location": f"/v1/jobs/{quote(key, safe='')}"} if located else {}
+    return Reply(view, status=status, headers=revision_etag(job.revision) | location)
+
+
+@serves(api.DELETE)
+async def delete_job(request: web.Request, _: NoQuery) -> api.JobDeleted:
+    """Delete a job, and cancel its live runs. For a while, its runs can still be read."""
+    key = job_key(request)
+    done = await commit(request, DeleteJob(key, revision_to_delete(request)))
+    return {"deleted": key, "uid": str(done.value)}
+
+
+# Routes that run, pause, resume and fail back jobs.
+
+
+@serves(api.RUN)
+async def run_job(request: web.Request, body: api.RunBody) -> StartedRun:
+    """Run a job now. The overlap policy applies as for any slot: the run may be skipped, with a reason.
+
+    The run gets the `params` as variables, such as PEERCRON_PARAM_DAY for `day`. An HTTP job sends them as headers,
+    such as Peercron-Param-Day.
+    """
+    done = await commit(request, RunJob(job_key(request), read_params(body.params)))
+    return started_run(node_of(request).state, str(done.value))
+
+
+@serves(api.PAUSE)
+async def pause_job(request: web.Request, body: api.PauseBody) -> api.JobView:
+    """Pause a job: its slots are skipped. Live and queued runs continue.
+
+    With `duration` or `until`, the pause ends by itself. `why` is a note that is shown with the job.
+    """
+    for_ms, until_ms = end_of_pause(body.duration, body.until)
+    by = caller_of(request) if node_of(request).state.level >= PAUSED_BY_LEVEL else ""
+    return await _change_job(request, PauseJob(job_key(request), for_ms, body.why or "", by, until_ms))
+
+
+@serves(api.RESUME)
+async def resume_job(request: web.Request, _: NoFields) -> api.JobView:
+    """Resume a paused job."""
+    return await _change_job(request, ResumeJob(job_key(request)))
+
+
+@serves(api.FAIL_BACK)
+async def fail_back(request: web.Request, _: NoFields) -> api.JobView:
+    """Fail back a job in mode standby: the next run goes to the job's first eligible node."""
+    return await _change_job(request, FailBack(job_key(request)))
+
+
+async def _change_job(request: web.Request, command: Command) -> api.JobView:
+    """Commit a command, and return the job."""
+    await commit(request, command)
+    state = node_of(request).state
+    return job_view(state, find_job(state, job_key(request)))
+
+
+# Routes that list slots, runs and outcomes.
+
+
+@serves(api.NEXT_SLOTS)
+async def next_slots(request: web.Request, query: api.NextSlotsQuery) -> api.Slots:
+    """List the next slots of a job. A paused job shows the slots that it would have.
+
+    `left_out` says why a slot will not run: a calendar excludes it or, in mode slice, it is too close to the end of a
+    node's slice. In mode slice, `node` is the node that the slot belongs to.
+    """
+    state = await fresh_state(request)
+    job = find_job(state, job_key(request))
+    after_ms = max(0, instant_ms(query.from_, request.app[CLOCK].wall_ms()))
+    slots = await list_cooperatively(islice(_slots_after(state, job, after_ms), query.n))
+    if job.uid not in state.jobs:  # it was deleted meanwhile
+        raise JobNotFound(job.key)
+    trigger = job.definition.trigger
+    zone = trigger.timezone if isinstance(trigger, CronTrigger) else "UTC"
+    shares = state.slices[job.uid].shares if is_leaderless(job.definition) else ()
+    skipped = {slot: reason for slot in slots if (reason := guard_band_conflict(shares, slot))}
+    skipped |= skipped_slots(job, state.cursors[job.uid], state.calendars, slots)
+    views = []
+    for slot in slots:
+        view: api.Slot = {
+            "slot": slot,
+            "scheduled_for": json_rows.instant(slot),
+            "local": _local_time(slot, zone),
+        }
+        if slot in skipped:
+            view["left_out"] = words(skipped[slot])
+        if slot not in (origins := origins_of(job, state.calendars, slot)):
+            view["moved_from"] = [_local_time(origin, zone).partition("T")[0] for origin in origins]
+        if job.definition.mode is Mode.SLICE:
+            view["node"] = owner(state, job, slot)
+        views.append(view)
+    return {"job": job.key, "paused": job.paused, "timezone": zone, "next": views}
+
+
+def _slots_after(state: ClusterState, job: Job, after_ms: int) -> Iterator[int]:
+    """Yield the slots after an instant. Slots after the year 9999 have no date, and are left out."""
+    if job.uid in state.application_jobs:  # only its application knows the later slots
+        yield from (slot for slot in [state.cursors[job.uid].next_ms or 0] if slot > after_ms)
+        return
+    schedule = schedule_of(job, state.calendars)
+    while (slot := next_slot(schedule, after_ms, job.uid)) is not None and slot <= INSTANT_MS_MAX:
+        yield slot
+        after_ms = slot
+
+
+def _local_time(slot_ms: int, zone: str) -> str:
+    instant = datetime.fromtimestamp(slot_ms // 1_000, UTC).astimezone(zone_named(zone))
+    return instant.isoformat(timespec="seconds")
+
+
+@serves(api.LIST_RUNS)
+async def job_runs(request: web.Request, query: api.RunsOfJobQuery) -> RunList:
+    """List the live runs of a job (newest first), then its ended runs (last ended first)."""
+    state = node_of(request).state
+    runs = runs_of(state, find_job(state, job_key(request)).uid)
+    return {"runs": await encoded_list(json_rows.run_view(state, run) for run in islice(runs, query.limit))}
+
+
+@serves(api.READ_LEDGER)
+async def job_ledger(request: web.Request, query: api.LedgerQuery) -> api.Ledger:
+    """Read the outcomes of the job's slots between `from` and `to` (both inclusive), the oldest outcome first.
+
+    ?last=N returns only the newest N of them.
+    """
+    state, from_ms, to_ms = node_of(request).state, instant_ms(query.from_), instant_ms(query.to, 2**62)
+    job = find_job(state, job_key(request))
+    entries = (entry for entry in entries_of(state, job.uid) if from_ms <= entry.slot_ms <= to_ms)
+    newest = deque(entries, maxlen=query.last)
+    return {"job": job.key, "ledger": [json_rows.ledger_view(state, entry) for entry in islice(newest, query.limit)]}

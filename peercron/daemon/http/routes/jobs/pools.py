@@ -1,0 +1,55 @@
+"""Routes of pools. A pool limits how many attempts of its jobs run at the same time."""
+
+from __future__ import annotations
+
+from aiohttp import web
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.pools import DeletePool, SetPool
+from peercron.core.queries.capacity import pool_use
+from peercron.daemon.http.commit import commit
+from peercron.daemon.http.endpoints import serves
+from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.preconditions import expected_existence
+from peercron.daemon.http.request_parameters import fresh_state
+from peercron.errors import Refused
+from peercron.formats.api import pools_and_calendars as api
+from peercron.formats.api.endpoint import NoQuery
+
+
+def pool_view(state: ClusterState, name: str) -> api.Pool:
+    """Return the JSON of a pool: its size, how many places are taken, and the waiting runs, the next one first."""
+    queue = list(state.pool_lines.get(name, ()))
+    return {"name": name, "size": state.pools[name], "used": pool_use(state, name), "waiting": queue}
+
+
+@serves(api.LIST_POOLS)
+async def list_pools(request: web.Request, _: NoQuery) -> api.PoolList:
+    """List the pools in order of name."""
+    state = await fresh_state(request)
+    return {"pools": [pool_view(state, name) for name in sorted(state.pools)]}
+
+
+@serves(api.GET_POOL)
+async def get_pool(request: web.Request, _: NoQuery) -> api.Pool:
+    """Read a pool."""
+    state, name = await fresh_state(request), request.match_info["name"]
+    if name not in state.pools:
+        raise Refused("not_found", f"pool {name} does not exist", state.index)
+    return pool_view(state, name)
+
+
+@serves(api.PUT_POOL)
+async def put_pool(request: web.Request, body: api.PoolBody) -> api.Pool:
+    """Create a pool or change its size."""
+    name = request.match_info["name"]
+    await commit(request, SetPool(name, body.size, expected_existence(request, "pool")))
+    return pool_view(node_of(request).state, name)
+
+
+@serves(api.DELETE_POOL)
+async def delete_pool(request: web.Request, _: NoQuery) -> api.RowDeleted:
+    """Delete a pool. Refused while a job uses it."""
+    name = request.match_info["name"]
+    await commit(request, DeletePool(name))
+    return {"deleted": name}

@@ -1,0 +1,219 @@
+"""Routes of runs: list, read, cancel and retry them, and save the checkpoint of an attempt.
+
+The id of a run contains a slash. It may be sent as / or as %2F.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import cast
+
+import msgspec
+from aiohttp import web
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.runs import CancelRun, Checkpoint, RunJob
+from peercron.core.model.runs import Run
+from peercron.core.names import short_name
+from peercron.core.queries import runs as run_queries
+from peercron.core.queries.incoming_payloads import payload_of
+from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.queue_item_runs import queue_of_ended_run
+from peercron.daemon.http.auth import authenticate_attempt, catch_up_for_attempt
+from peercron.daemon.http.body_fields import read_fields
+from peercron.daemon.http.commit import commit
+from peercron.daemon.http.endpoints import serves, serves_response
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.request_parameters import (
+    fresh_state,
+    with_namespace,
+)
+from peercron.daemon.http.response import encoded_list
+from peercron.errors import ConfigError, Problem, Refused, RunNotFound
+from peercron.formats.api import runs as api
+from peercron.formats.api.endpoint import NoFields, NoQuery
+from peercron.formats.api.field_types import as_integer
+from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.node.history_queries import find_old_run
+from peercron.views import json_rows
+from peercron.views.history import run_of_row
+from peercron.views.shard_summaries import shard_rows
+
+#: A run, preceded by its pagination cursor. The list of one job's runs has no pages, so its cursors are None.
+Listed = tuple[run_queries.Place | None, Run]
+_PLACE = re.compile(r"(-1|[0-9]{1,15})~([0-9]{1,15})~(.{1,99})")
+_SHARD_NUMBER = re.compile(r"[0-9]{1,9}")
+
+
+@serves(api.LIST)
+async def list_runs(request: web.Request, query: api.RunsQuery) -> api.RunList:
+    """List live and recent runs, the newest first. ?job= and ?state= filter the list.
+
+    If there are more runs than `limit`, the response has `next`. Give it as `after` to get the next page. With ?job=,
+    the list is not paginated, because few runs are kept for each job.
+    """
+    state, limit, after = node_of(request).state, query.limit, _read_place(query.after)
+    if after is not None and query.job is not None:
+        raise BadRequest("query.after", "cannot be combined with `job`; use a larger `limit`")
+    runs: Iterator[Listed] = run_queries.placed_runs(state, after)
+    if query.job is not None:
+        runs = ((None, run) for run in _runs_of(state, with_namespace(query.job)))
+    found = [row for row in await list_cooperatively(_choose(runs, query.state, limit + 1)) if row is not None]
+    # A live run may have changed meanwhile, and its view also reads its shards from the state.
+    current = (run_queries.find_run(state, run.id) if run.finished_ms is None else run for _, run in found[:limit])
+    views = (json_rows.run_view(state, run) for run in current if run is not None)
+    page: api.RunList = {"runs": await encoded_list(views)}
+    if len(found) > limit and (place := found[limit - 1][0]) is not None:
+        page["next"] = "~".join(map(str, place))
+    return page
+
+
+def _read_place(text: str | None) -> run_queries.Place | None:
+    """Return the pagination cursor from ?after=, or None if the request is for the first page."""
+    if text is None:
+        return None
+    found = _PLACE.fullmatch(text)
+    if found is None:
+        raise BadRequest("query.after", f"{text!r:.80}: must be the `next` of the previous page")
+    return run_queries.Place(int(found[1]), int(found[2]), found[3])
+
+
+def _runs_of(state: ClusterState, key: str) -> Iterator[Run]:
+    """Return the runs of the job with this key, and of deleted jobs that had the same key."""
+    deleted = [uid for uid, deleted_key in reversed(state.deleted_jobs.items()) if deleted_key == key]
+    uids = [state.job_uids[key], *deleted] if key in state.job_uids else deleted
+    return (run for uid in uids for run in run_queries.runs_of(state, uid))
+
+
+def _choose(runs: Iterator[Listed], run_state: str | None, limit: int) -> Iterator[Listed | None]:
+    """Yield up to `limit` runs whose state is `run_state`. If `run_state` is None, every run matches.
+
+    Yields None in place of each run that does not match, so that the caller can let other asyncio tasks run.
+    """
+    for row in runs:
+        matches = run_state in (None, row[1].state)
+        yield row if matches else None
+        limit -= matches
+        if not limit:
+            return
+
+
+@serves(api.GET)
+async def get_run(request: web.Request, _: NoQuery) -> api.RunView:
+    """Read a run. For an old run, or a slot that got no run, the response has only what is still known about it."""
+    node, run_id = node_of(request), request.match_info["id"]
+    known = json_rows.find_run_view(node.state, run_id)
+    if known is not None:
+        return known
+    old = await find_old_run(node, run_id)
+    if old is None:
+        raise RunNotFound(run_id)
+    return json_rows.run_view(node.state, run_of_row(old))
+
+
+@serves(api.LIST_SHARDS)
+async def list_shards(request: web.Request, query: api.ShardsQuery) -> api.ShardList:
+    """List the shards of a run that the cluster keeps in full. ?state= takes one or more states, separated by commas.
+
+    If there are more shards than `limit`, the response has `next`. Give it as `after` to get the next page.
+    """
+    if query.after is not None and not _SHARD_NUMBER.fullmatch(query.after):
+        raise BadRequest("query.after", f"{query.after!r:.80}: must be the `next` of the previous page")
+    state, run_id = await fresh_state(request), request.match_info["id"]
+    run = run_queries.find_run(state, run_id)
+    if run is None:
+        if run_queries.find_entry(state, run_id) is not None:
+            raise Refused("not_found", f"the cluster keeps no shards of run {run_id}; see `peercron run show {run_id}`")
+        raise RunNotFound(run_id)
+    states, after = api.states_of(query.state), int(query.after or -1)
+    rows = [
+        row
+        for row in (() if run.parent else shard_rows(state, run))
+        if row.n > after
+        and (not states or row.state in states)
+        and (not query.node or name_of(state, row.member) == query.node)
+    ]
+    views = (json_rows.shard_view(state, run, row) for row in rows[: query.limit])
+    page: api.ShardList = {"shards": await encoded_list(views)}
+    if len(rows) > query.limit:
+        page["next"] = str(rows[query.limit - 1].n)
+    return page
+
+
+def started_run(state: ClusterState, run_id: str) -> api.StartedRun:
+    """Return the run that a request has started, or only its id if the cluster no longer keeps the run."""
+    return json_rows.find_run_view(state, run_id) or api.RunId(id=run_id)
+
+
+def _changed_run(state: ClusterState, run_id: str) -> api.RunView:
+    """Return the run that a request has changed. It is null if a repeated request finds the run dropped."""
+    return cast("api.RunView", json_rows.find_run_view(state, run_id))
+
+
+def _find_run_view(state: ClusterState, run_id: str) -> api.RunView:
+    view = json_rows.find_run_view(state, run_id)
+    if view is None:
+        raise RunNotFound(run_id)
+    return view
+
+
+@serves_response(api.READ_PAYLOAD)
+async def read_payload(request: web.Request, _: NoQuery) -> web.Response:
+    """Read the body of the webhook call that started a run."""
+    state, run_id = await fresh_state(request), request.match_info["id"]
+    run = run_queries.find_run(state, run_id)
+    if run is None:
+        raise RunNotFound(run_id)
+    payload = payload_of(state, run)
+    if payload is None:
+        dropped = f"the payload of run {run_id} was dropped to make room for newer ones"
+        raise Refused("not_found", dropped if run.payload_bytes else f"run {run_id} has no payload")
+    # Ignore the payload's media type. Otherwise a browser could show a stranger's HTML as a page of this node.
+    return web.Response(body=b"".join(payload.parts), content_type="application/octet-stream")
+
+
+@serves(api.CANCEL)
+async def cancel_run(request: web.Request, _: NoFields) -> api.RunView:
+    """Cancel a run. The response comes at once; the run ends when its node has stopped it."""
+    run_id = request.match_info["id"]
+    await commit(request, CancelRun(run_id))
+    return _changed_run(node_of(request).state, run_id)
+
+
+@serves(api.RETRY)
+async def retry_run(request: web.Request, body: api.RunRetryBody) -> api.RunView:
+    """Retry a run that has ended, or a slot that got no run.
+
+    This creates a manual run for the same slot, with the same params if they are still known. The earlier run keeps its
+    outcome. In a flow, all steps after this run are run again too, unless `alone` is set.
+    """
+    state, run_id = node_of(request).state, request.match_info["id"]
+    run = _find_run_view(state, run_id)
+    job = state.jobs.get(state.job_uids.get(run["job"], ""))
+    if job is not None and (queue := short_name(queue_of_ended_run(job.definition, manual=run["manual"]))):
+        raise Refused(
+            "conflict",
+            f"cannot retry run {run_id}: the retry would not get its item of queue {queue}; the queue repeats a failed "
+            f"item by itself, and dead letters come back with: peercron queue replay {queue}",
+        )
+    done = await commit(request, RunJob(run["job"], again=run_id, alone=body.alone, failed_only=body.failed))
+    return _changed_run(state, str(done.value))
+
+
+@serves(api.SAVE_CHECKPOINT)
+async def checkpoint(request: web.Request, _: NoQuery) -> api.CheckpointTaken:
+    """Save a checkpoint for the next attempt of a run.
+
+    The field `token` is the fencing token of the attempt that saves the checkpoint. The header `Authorization` must
+    have the credential of the same attempt, from its variable PEERCRON_TOKEN.
+    """
+    body = (await read_fields(request, *api.CheckpointBody.__struct_fields__)).values
+    token = as_integer(body.get("token"))
+    if "data" not in body or type(token) is not int:
+        raise ConfigError([Problem("", "must be an object with `token` (a whole number) and `data` (any JSON)")])
+    await catch_up_for_attempt(request)
+    run_id = authenticate_attempt(request, request.match_info["id"], token)
+    done = await commit(request, Checkpoint(run_id, token, msgspec.json.encode(body["data"])))
+    return {"run": run_id, "token": int(done.value or 0)}

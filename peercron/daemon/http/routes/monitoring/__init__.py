@@ -1,0 +1,1 @@
+"""Routes that show what happens."""

@@ -1,0 +1,203 @@
+"""Routes of alerts: open problems, and the channels that send alerts about them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Iterator
+from typing import Final
+
+from aiohttp import web
+
+from peercron import errors
+from peercron.alerts.failures import NotSent
+from peercron.alerts.mail import invalid_address
+from peercron.alerts.message import example
+from peercron.alerts.senders import send
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.alerts import DeleteChannel, RouteAlerts, SetChannel, SilenceAlerts
+from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, Problem, ProblemKind
+from peercron.core.reasons import words
+from peercron.core.schedule.zones import similar_zone, zone_named
+from peercron.daemon.http.commit import commit
+from peercron.daemon.http.endpoints import serves
+from peercron.daemon.http.interfaces import BACKGROUND, CLOCK, node_of
+from peercron.daemon.http.preconditions import expected_existence
+from peercron.daemon.http.request_parameters import fresh_state
+from peercron.daemon.http.response import encoded_list
+from peercron.daemon.overview.error_lines import error_line_by_id
+from peercron.formats.api import alerts as api
+from peercron.formats.api.endpoint import NoQuery
+from peercron.formats.api.field_types import millis
+from peercron.formats.jobspec.references import parse_reference, render_reference
+from peercron.system.text.credentials import shown_address
+from peercron.views.json_rows import instant
+
+#: Kinds of channels whose address is a secret. The address must stay in a file on the nodes.
+SECRET_KINDS: Final = frozenset({ChannelKind.SLACK, ChannelKind.TEAMS, ChannelKind.DISCORD})
+#: Kinds of channels that need a target in the request. Other kinds read their target from a file or use a default.
+TARGET_KINDS: Final = frozenset({ChannelKind.MAIL, ChannelKind.WEBHOOK, ChannelKind.COMMAND})
+
+#: The beginning of a URL with a password.
+_PASSWORD: Final = re.compile(r"https?://[^/@]*:[^/@]*@", re.IGNORECASE)
+_URL: Final = re.compile(r"https?://[^/\s]+\S*$", re.IGNORECASE)
+
+
+@serves(api.LIST_ALERTS)
+async def list_alerts(request: web.Request, _: NoQuery) -> api.AlertList:
+    """List the open problems, the oldest first, and the silences."""
+    state, now_ms = await fresh_state(request), request.app[CLOCK].wall_ms()
+    rows = sorted(state.problems.values(), key=lambda problem: problem.since_ms)
+    untold = {
+        (name, notice.problem.kind, notice.problem.subject)
+        for name, waiting in state.notices.items()
+        for notice in waiting.values()
+        if notice.kind is NoticeKind.OPENED
+    }
+    silences: list[api.SilenceView] = [
+        {"pattern": pattern, "until": instant(silence.until_ms), "why": silence.why}
+        for pattern, silence in state.silences.items()
+        if silence.until_ms > now_ms
+    ]
+    return {
+        "alerts": await encoded_list(_problem_view(state, row, untold) for row in rows),
+        "cluster": list(state.cluster_alerts),
+        "silences": silences,
+        "outage_told": bool(request.app[BACKGROUND].outage_alerts.told),
+    }
+
+
+@serves(api.SILENCE)
+async def silence_alerts(request: web.Request, body: api.SilenceBody) -> api.SilenceSet:
+    """Send no alerts about some jobs, nodes and queues for a while.
+
+    `pattern` selects them by name; * stands for any text. A `duration` of 0s ends the silence.
+    """
+    done = await commit(request, SilenceAlerts(body.pattern, millis(body.duration), body.why))
+    return {"pattern": body.pattern, "until": instant(int(done.value or 0) or None)}
+
+
+@serves(api.ROUTE)
+async def route_alerts(request: web.Request, body: api.ChannelNamesBody) -> api.ChannelNames:
+    """Choose the channels that get alerts about the cluster itself, such as lost nodes."""
+    await commit(request, RouteAlerts(tuple(body.channels)))
+    return {"channels": list(node_of(request).state.cluster_alerts)}
+
+
+@serves(api.LIST_CHANNELS)
+async def list_channels(request: web.Request, _: NoQuery) -> api.ChannelList:
+    """List the channels, and whether they work."""
+    state = await fresh_state(request)
+    return {"channels": [_channel_view(state, name) for name in sorted(state.channels)]}
+
+
+@serves(api.PUT_CHANNEL)
+async def put_channel(request: web.Request, body: api.ChannelBody) -> api.ChannelView:
+    """Create a channel or replace its settings.
+
+    Do not send a secret URL or key: put it into a file on each node, and send the path of this file as `file`.
+    """
+    name, kind = request.match_info["name"], body.kind or ChannelKind.MAIL
+    flaws, token = [errors.Problem(field, flaw) for field, flaw in _flaws_of_channel(kind, body)], None
+    if body.token is not None:
+        token = parse_reference("token", body.token, lambda key, flaw: flaws.append(errors.Problem(key, flaw)), ())
+    if flaws:
+        raise errors.ConfigError(flaws)
+    settings = (body.target, body.file, body.digest, body.quiet, body.timezone, token)
+    await commit(request, SetChannel(name, kind, *settings, expected_existence(request, "channel")))
+    return _channel_view(node_of(request).state, name)
+
+
+@serves(api.DELETE_CHANNEL)
+async def delete_channel(request: web.Request, _: NoQuery) -> api.ChannelDeleted:
+    """Delete a channel. Refused while a job or the cluster uses it."""
+    name = request.match_info["name"]
+    await commit(request, DeleteChannel(name))
+    return {"deleted": name}
+
+
+@serves(api.TEST_CHANNEL)
+async def send_test_message(request: web.Request, _: NoQuery) -> api.ChannelTested:
+    """Send a test message from this node, and return the answer of the mail server, web service or command."""
+    node, name = node_of(request), request.match_info["name"]
+    channel = (await fresh_state(request)).channels.get(name)
+    if channel is None:
+        raise errors.Refused("not_found", f"there is no channel {name}")
+    message = example(node.settings.cluster, name, request.app[CLOCK].wall_ms(), node.settings.dashboard_url)
+    try:
+        answer, sent = await send(request.app[BACKGROUND].outbox, channel, message), True
+    except NotSent as error:
+        answer, sent = str(error), False
+    return {"channel": name, "node": node.name, "sent": sent, "answer": answer}
+
+
+def _flaws_of_channel(kind: ChannelKind, body: api.ChannelBody) -> Iterator[tuple[str, str]]:
+    """Yield each wrong field of a channel's settings, and what is wrong with it."""
+    target, file, timezone = body.target, body.file, body.timezone
+    if kind in SECRET_KINDS and target:
+        yield (
+            "target",
+            f"must be empty with {kind}: the URL is a secret; put it into a file on each node, and set `file` (--file)",
+        )
+    elif kind in TARGET_KINDS and not target:
+        yield "target", "required: mail addresses, a URL or a command"
+    elif target and (flaw := _flaw_of_target(kind, target)):
+        yield "target", flaw
+    if kind is ChannelKind.PAGERDUTY and not file:
+        yield "file", "required: the path of a file with the integration key"
+    elif file and not file.startswith("/"):
+        yield "file", f"{file!r:.80}: must be an absolute path, because each node reads the file"
+    if body.token is not None and kind is not ChannelKind.NTFY:
+        yield "token", "is only for ntfy; other channels have their secret in `file` (--file)"
+    if timezone and zone_named(timezone) is None:
+        similar = similar_zone(timezone)
+        hint = f"; did you mean {similar}?" if similar else ""
+        yield "timezone", f"there is no time zone {timezone!r:.80}{hint}"
+
+
+def _flaw_of_target(kind: ChannelKind, target: str) -> str:
+    """Return what is wrong with a channel's target (mail addresses or a URL), or "" if the target is valid."""
+    if kind is ChannelKind.MAIL:
+        wrong = invalid_address(target)
+        return f"{wrong!r:.80} is not an address like ops@example.org" if wrong is not None else ""
+    if kind is not ChannelKind.COMMAND:
+        if not _URL.match(target):
+            return f"must be a URL that begins with http:// or https://, not {shown_address(target)!r:.80}"
+        if _PASSWORD.match(target):
+            return "must not have a password, because everyone with read access can see it"
+    return ""
+
+
+def _problem_view(state: ClusterState, problem: Problem, untold: Container[tuple[str, ProblemKind, str]]) -> api.Alert:
+    waiting = [name for name in problem.told if (name, problem.kind, problem.subject) in untold]
+    return {
+        "problem": problem.kind.value,
+        "subject": problem.subject,
+        "since": instant(problem.since_ms),
+        "last": instant(problem.last_ms),
+        "count": problem.count,
+        "run": problem.run_id,
+        "reason": words(problem.reason),
+        "last_line": error_line_by_id(state, problem.run_id),
+        "told": [name for name in problem.told if name not in waiting and name not in problem.rejected_by],
+        "waiting": waiting,
+    }
+
+
+def _channel_view(state: ClusterState, name: str) -> api.ChannelView:
+    channel: Channel = state.channels[name]
+    return {
+        "name": name,
+        "kind": channel.kind.value,
+        "target": channel.target,
+        "file": channel.file,
+        "digest": channel.digest,
+        "quiet": channel.quiet,
+        "timezone": channel.timezone,
+        "waiting": len(state.notices.get(name, {})),
+        "sent_at": instant(channel.sent_ms or None),
+        "failing_since": instant(channel.failing_since_ms or None),
+        "error": channel.error,
+        "dropped": channel.dropped,
+        "drop_reason": words(channel.drop_reason),
+        "token": render_reference(channel.token) if channel.token is not None else None,
+    }

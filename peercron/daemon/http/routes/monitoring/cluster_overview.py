@@ -1,0 +1,174 @@
+"""Routes of the overview: what happens in the cluster now, on one screen. Long tables are cut to their top rows."""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+from itertools import islice
+from typing import Final
+
+from aiohttp import web
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.queries.disconnected_attempts import is_disconnected
+from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.daemon.http.endpoints import serves, serves_response
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.history_periods import now_ms, start_ms
+from peercron.daemon.http.interfaces import CLOCK, node_of
+from peercron.daemon.http.polled_results import polled_response, reused, slow_run_ids
+from peercron.daemon.http.request_parameters import fresh_state
+from peercron.daemon.http.routes.coordination.locks import lock_view
+from peercron.daemon.http.routes.coordination.queues import queue_view
+from peercron.daemon.http.routes.monitoring.events import event_view
+from peercron.daemon.http.routes.monitoring.status import status_with_workers
+from peercron.daemon.overview.activity import activity_since, fitting_step_ms
+from peercron.daemon.overview.navigation import navigation_of
+from peercron.daemon.overview.problem_list import problems_since
+from peercron.formats.api import overview as api
+from peercron.formats.api import problems as problems_api
+from peercron.formats.api.endpoint import NoQuery
+from peercron.formats.api.field_types import millis
+from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.views import json_rows as views
+
+#: Finding the next slots means a search through all jobs, so its result is reused for this time.
+NEXT_SLOTS_REUSED_S: Final = 1.0
+
+
+class NextSlots:
+    """The jobs that run next, for the overview. Requests within NEXT_SLOTS_REUSED_S share the result of one search.
+
+    Leaderless jobs (see `is_leaderless`) are left out, because the cluster state does not have their next slots.
+    """
+
+    def __init__(self) -> None:
+        self._slots: list[tuple[int, str]] = []
+        self._valid_until_s = float("-inf")
+        self._searching = asyncio.Lock()
+
+    async def soonest(self, state: ClusterState, now_s: float) -> list[tuple[int, str]]:
+        """Return (UTC ms of the next slot, job key) of the jobs that run next, the soonest first, at most ROWS_MAX."""
+        async with self._searching:  # a request that comes during the search waits for its result
+            if now_s >= self._valid_until_s:
+                self._slots = await _soonest_slots(state)
+                self._valid_until_s = now_s + NEXT_SLOTS_REUSED_S
+            return self._slots
+
+
+NEXT_SLOTS: web.AppKey[NextSlots] = web.AppKey("next_slots", NextSlots)
+
+
+@serves(api.OVERVIEW)
+async def overview(request: web.Request, query: api.OverviewQuery) -> api.Overview:
+    """Show what happens now: members, live attempts, next slots, queues, locks and recent events.
+
+    `limit` is the number of rows in each table: the longest queues, the locks with the most waiters, and so on.
+    """
+    limit = query.limit
+    state = await fresh_state(request)
+    slots = await request.app[NEXT_SLOTS].soonest(state, request.app[CLOCK].monotonic())
+    return {
+        "at": views.instant(request.app[CLOCK].wall_ms()),
+        "status": status_with_workers(node_of(request)),
+        "counts": _counts(state),
+        "runs": _live_attempts(state, limit),
+        "coming": [{"job": key, "at": views.instant(at_ms)} for at_ms, key in slots[:limit]],
+        "queues": [queue_view(state, state.queues[key]) for key in _longest_queues(state, limit)],
+        "locks": [{**lock_view(state, key), "line": []} for key in _busiest_locks(state, limit)],
+        "events": [event_view(event) for event in state.event_log.last(limit)] if state.event_log else [],
+    }
+
+
+@serves_response(api.NAVIGATION)
+async def navigation(request: web.Request, _: NoQuery) -> web.Response:
+    """Count the open problems, and the jobs of each namespace. The response is small, so that a page can poll it."""
+    state, slow = await fresh_state(request), await slow_run_ids(request)
+    return polled_response(request, await reused(request, lambda: navigation_of(state, slow, now_ms(request))))
+
+
+@serves_response(problems_api.LIST)
+async def list_problems(request: web.Request, query: problems_api.ProblemsQuery) -> web.Response:
+    """List what needs attention, grouped by cause, and what has ended by itself since an instant.
+
+    Jobs share a problem if their runs failed with the same error line, or if they missed slots for the same reason. An
+    equal exit code is not enough. A flow that has stopped is one problem. ?id= returns one problem with more jobs.
+    """
+    await fresh_state(request)
+    node, slow, since_ms = node_of(request), await slow_run_ids(request), start_ms(request, query.since)
+    found = await reused(request, lambda: problems_since(node, slow, since_ms, now_ms(request), query))
+    return polled_response(request, found)
+
+
+@serves_response(problems_api.ACTIVITY)
+async def activity(request: web.Request, query: problems_api.ActivityQuery) -> web.Response:
+    """Count the runs in each step of a period, and list the oldest running runs and the next slots."""
+    await fresh_state(request)
+    until_ms = now_ms(request)
+    since_ms = min(max(0, start_ms(request, query.since)), until_ms)
+    step_ms = millis(query.step, fitting_step_ms(until_ms - since_ms))
+    if (until_ms - since_ms) >= step_ms * problems_api.STEPS_MAX:
+        raise BadRequest("query.step", f"must divide the period into at most {problems_api.STEPS_MAX} steps")
+    found = await reused(request, lambda: activity_since(node_of(request), since_ms, until_ms, step_ms))
+    return polled_response(request, found)
+
+
+async def _soonest_slots(state: ClusterState) -> list[tuple[int, str]]:
+    if state.paused:
+        return []
+    soonest: list[tuple[int, str]] = []  # a heap of (negative instant, key), so that the latest slot is on top
+    async for uid in iterate_cooperatively(list(state.cursors)):
+        job = state.jobs.get(uid)
+        if job is None or job.paused or (at_ms := state.cursors[uid].next_ms) is None or at_ms < 0:
+            continue
+        if len(soonest) < api.ROWS_MAX:
+            heapq.heappush(soonest, (-at_ms, job.key))
+        elif -at_ms > soonest[0][0]:
+            heapq.heapreplace(soonest, (-at_ms, job.key))
+    return sorted((-negative_ms, key) for negative_ms, key in soonest)
+
+
+def _counts(state: ClusterState) -> api.Counts:
+    return {
+        "jobs": len(state.jobs),
+        "runs": len(state.runs),
+        "waiting": len(state.unplaced),
+        "queues": len(state.queues),
+        "items": state.item_count,
+        "locks": len(state.locks),
+        "waiters": state.lock_waiting,
+    }
+
+
+def _live_attempts(state: ClusterState, limit: int) -> list[api.LiveAttempt]:
+    """Return the live attempts, the oldest first, because an attempt that hangs is one of the oldest."""
+    live = [(token, run_id) for runs in state.live_attempts.values() for run_id, token in runs.items()]
+    return [_attempt_view(state, run_id) for _, run_id in heapq.nsmallest(limit, live)]
+
+
+def _attempt_view(state: ClusterState, run_id: str) -> api.LiveAttempt:
+    run = state.runs[run_id]
+    attempt = run.attempts[-1]
+    view: api.LiveAttempt = {
+        "id": run.id,
+        "job": run.job_key,
+        "node": name_of(state, attempt.member),
+        "attempt": attempt.n,
+        "state": attempt.state.value,
+        "scheduled_for": views.instant(run.slot_ms),
+        "since": views.instant(attempt.started_ms or attempt.assigned_ms),
+    }
+    if is_disconnected(state, attempt):
+        view["disconnected"] = True
+    return view
+
+
+def _longest_queues(state: ClusterState, limit: int) -> list[str]:
+    return heapq.nlargest(limit, state.queues, key=lambda key: len(state.items.get(key, ())))
+
+
+def _busiest_locks(state: ClusterState, limit: int) -> list[str]:
+    """Return the locks with the most waiters, then other locks that are held."""
+    waited_for = heapq.nlargest(limit, state.lock_waiters, key=lambda key: len(state.lock_waiters[key]))
+    held = (key for key in state.lock_grants if key not in state.lock_waiters)
+    return [*waited_for, *islice(held, limit - len(waited_for))]

@@ -1,0 +1,114 @@
+"""Route of the doctor: everything that this node finds wrong with the cluster and with itself. Needs no leader."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Iterator
+from itertools import chain
+from typing import Final
+
+from aiohttp import web
+
+from peercron.core.queries.workers import worker_index
+from peercron.core.schedule.zones import TZDATA_VERSION
+from peercron.daemon.doctor.certificates import certificate_findings
+from peercron.daemon.doctor.node import node_findings
+from peercron.daemon.http.endpoints import serves
+from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, CLOCK, node_of
+from peercron.formats.api import cluster as api
+from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively
+from peercron.node.port import NodePort
+from peercron.views.doctor.alerts import of_channels, of_missing_channels, of_problems
+from peercron.views.doctor.calendars import calendar_trouble
+from peercron.views.doctor.finding import Finding, Severity
+from peercron.views.doctor.flows import of_flows
+from peercron.views.doctor.jobs import of_full_nodes, of_job, of_waiting
+from peercron.views.doctor.members import of_cluster, of_members
+from peercron.views.doctor.queues_and_locks import of_lock, of_queues
+from peercron.views.doctor.stalled_runs import of_stalled_run
+from peercron.views.doctor.workers import of_group
+
+#: Maximum number of listed findings of one check. If there are more, one additional finding says how many more.
+FINDINGS_PER_CHECK: Final = 20
+#: If a waiting run could start, the leader gets this long to start it before the run is reported.
+SECOND_LOOK_S: Final = 1.0
+
+
+@serves(api.DOCTOR)
+async def doctor(request: web.Request, query: api.DoctorQuery) -> api.Diagnosis:
+    """Report what is wrong with the cluster, the worst first. ?scope=node reports only about the answering node."""
+    node, now_ms = node_of(request), request.app[CLOCK].wall_ms()
+    findings = list(certificate_findings(f"node {node.name}", request.app[CERTIFICATES], now_ms))
+    findings += request.app[BACKGROUND].output_sender.mailer.findings(now_ms)
+    counts: Counter[str] = Counter()
+    whole_cluster = query.scope == "all"
+    stalled = await _stalled_runs(node, now_ms) if whole_cluster else ()
+    async for finding in iterate_cooperatively(
+        chain(stalled, _all_findings(node, now_ms, whole_cluster=whole_cluster))
+    ):
+        if finding is not None:
+            counts[finding.check] += 1
+            if counts[finding.check] <= FINDINGS_PER_CHECK:
+                findings.append(finding)
+    findings += [
+        _rest(findings, check, count - FINDINGS_PER_CHECK)
+        for check, count in counts.items()
+        if count > FINDINGS_PER_CHECK
+    ]
+    worst_first = sorted(findings, key=lambda finding: list(Severity).index(finding.severity))
+    return {
+        "node": node.name,
+        "leader": node.leader(),
+        "term": node.term,
+        "index": node.state.index,
+        "tzdata": TZDATA_VERSION,
+        "findings": [finding.view for finding in worst_first],
+    }
+
+
+async def _stalled_runs(node: NodePort, now_ms: int) -> Iterator[Finding | None]:
+    """Return the findings on runs that could start both now and SECOND_LOOK_S later. Without a leader, none can."""
+    run_ids = iterate_cooperatively(tuple(node.state.runs) if node.leader() else ())
+    suspects = [run_id async for run_id in run_ids if of_stalled_run(node.state, run_id, now_ms)]
+    if suspects:
+        await asyncio.sleep(SECOND_LOOK_S)
+    return (of_stalled_run(node.state, run_id, now_ms) for run_id in suspects)
+
+
+def _all_findings(node: NodePort, now_ms: int, *, whole_cluster: bool) -> Iterator[Finding | None]:
+    """Yield the findings. Also yield None after each job and each lock, so that the caller can let other tasks run.
+
+    The state may change at each yield. So checks that need an unchanged state are completed first, as lists.
+    """
+    yield from list(node_findings(node, now_ms))
+    if not whole_cluster:
+        return
+    state, status = node.state, node.status()
+    yield from [*of_cluster(status, state), *of_members(status, state, now_ms)]
+    for group in sorted(worker_index(state).groups):
+        yield from list(of_group(state, group, now_ms))
+        yield None
+    for uid in tuple(state.jobs):
+        if (job := state.jobs.get(uid)) is not None:
+            yield from [*of_job(state, job, now_ms), *of_flows(state, job, now_ms)]
+            yield None if job.paused else calendar_trouble(state, job, now_ms)
+        yield None
+    yield from of_waiting(state, now_ms)
+    yield from of_full_nodes(state, now_ms)
+    yield from of_queues(state, now_ms)
+    for problems in in_parts(state.problems.values()):
+        yield from list(of_problems(state, problems, node.name, now_ms))
+        yield None
+    yield from of_channels(state, now_ms)
+    yield from of_missing_channels(state)
+    for key in tuple(state.locks):
+        yield from of_lock(state, key, now_ms)
+        yield None
+
+
+def _rest(findings: list[Finding], check: str, count: int) -> Finding:
+    """Return one finding that summarizes the `count` findings of this check that are not listed."""
+    example = next(finding for finding in findings if finding.check == check)
+    advice = "they are listed when those above are solved"  # the advice of `example` can name its job
+    return Finding(example.severity, check, "others", f"{count} more like this", advice)

@@ -1,0 +1,168 @@
+"""Routes of the history: live runs, ended runs, and slots that got no run."""
+
+from __future__ import annotations
+
+import re
+import sqlite3
+from typing import Final
+
+from aiohttp import web
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.history_rows import HistoryRow, Incident
+from peercron.core.model.runs import LIVE_RUN_STATES, RunState
+from peercron.core.queries.history_rows import marks_of_node, row_of_run
+from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.runs import attempts_of, find_run
+from peercron.daemon.background.history_copier import ALWAYS_MS, copy_page
+from peercron.daemon.http.endpoints import serves, serves_response
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.history_periods import now_ms, start_ms
+from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.request_parameters import (
+    fresh_state,
+    with_namespace,
+)
+from peercron.daemon.http.response import encoded_list, encoded_response
+from peercron.daemon.overview.activity_report import report_since
+from peercron.errors import Refused
+from peercron.formats.api import history as api
+from peercron.formats.api.parameters import instant_ms
+from peercron.formats.api.runs import states_of
+from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.node.history.history_file import Gap
+from peercron.node.history.queries import (
+    Page,
+    Place,
+    Window,
+    gaps,
+    incidents,
+    newest_runs,
+    oldest_runs,
+    too_old_ms,
+)
+from peercron.node.history_queries import missing
+from peercron.views.history import history_view
+from peercron.views.json_rows import instant
+
+_PLACE: Final = re.compile(r"([0-9]{1,15})~([0-9]{1,3})~([0-9]{1,15})~([0-9]{1,15})~([^~]{0,99})")
+#: The first page has at most this many incidents of the cluster.
+INCIDENTS_MAX: Final = 1_000
+
+
+@serves(api.LIST)
+async def list_history(request: web.Request, query: api.HistoryQuery) -> api.History:
+    """List the runs that have not ended, and then the runs that ended after `since`, the newest first.
+
+    ?state= selects one or more states, separated by commas. ?job= selects one job, and ?node= one node. `missing` lists
+    the periods for which the response may lack runs. If more than `limit` runs have ended, the response has `next`.
+    Give it as `after` to get the next page.
+    """
+    states, after, limit, node = states_of(query.state), _read_place(query.after), query.limit, query.node
+    jobs = [] if query.job is None else [with_namespace(query.job)]
+    state, history, now = await fresh_state(request), node_of(request).history, now_ms(request)
+    since_ms, until_ms = start_ms(request, query.since), instant_ms(query.until, now)
+    wants_live = after is None and until_ms >= now and (not states or states & LIVE_RUN_STATES)
+    live = await _live_rows(state, states, jobs, node, limit) if wants_live else []
+    window = Window(since_ms, until_ms, states - LIVE_RUN_STATES, jobs, marks_of_node(state, node))
+
+    def question(connection: sqlite3.Connection) -> tuple[Page, list[api.MissingTime], list[Incident]]:
+        page = Page([], None)
+        if not states or window.outcomes:
+            page = newest_runs(connection, window, limit, after)
+        happened = incidents(connection, since_ms, until_ms, INCIDENTS_MAX) if after is None else []
+        return page, missing(connection, history, window), happened
+
+    page, lacking, happened = await history.ask(question)
+    views = (history_view(row, now) for row in (*live, *page.rows))
+    rows = await encoded_list((_with_spans(state, view) for view in views) if query.spans else views)
+    events: list[api.IncidentView] = [
+        {"at": instant(each.at_ms), "kind": each.kind, "what": each.what, "name": each.name} for each in happened
+    ]
+    answer: api.History = {"since": instant(since_ms), "runs": rows, "missing": lacking, "incidents": events}
+    if page.next is not None:
+        answer["next"] = _place_text(page.next)
+    return answer
+
+
+def _with_spans(state: ClusterState, view: api.EndedRun) -> api.EndedRun:
+    run = find_run(state, view["id"]) if view["attempts"] > 1 and not view.get("more_nodes") else None
+    if run is not None:
+        view["spans"] = [
+            {
+                "node": name_of(state, attempt.member),
+                "state": attempt.state.value,
+                "started_at": instant(attempt.started_ms),
+                "finished_at": instant(attempt.finished_ms or None),
+            }
+            for attempt in attempts_of(state, run)
+            if attempt.started_ms
+        ]
+    return view
+
+
+@serves_response(api.COPY)
+async def copy_rows(request: web.Request, query: api.CopyQuery) -> web.Response:
+    """Return the rows of this node's history for a period, the oldest first, so that another node can copy them.
+
+    `gaps` lists the periods for which this node itself may lack runs. Works without a leader.
+    """
+    history, after = node_of(request).history, _read_place(query.after)
+    window = Window(instant_ms(query.since), instant_ms(query.until, ALWAYS_MS))
+    applied_ms = node_of(request).state.now_ms
+    if history.is_behind or history.problem:
+        raise Refused("not_ready", "the history of this node is not up to date yet; try again later")
+
+    def question(connection: sqlite3.Connection) -> bytes:
+        page = oldest_runs(connection, window, query.limit, after)
+        span = (window.since_ms, window.until_ms)
+        happened = incidents(connection, *span, INCIDENTS_MAX) if after is None else []
+        lacking = gaps(connection, *span)
+        if window.since_ms < (kept_since_ms := too_old_ms(connection)):
+            lacking.append(Gap(0, kept_since_ms - 1, final=True))
+        return copy_page(page.rows, happened, lacking, _place_text(page.next), applied_ms)
+
+    return encoded_response(await history.ask(question))
+
+
+def _place_text(place: Place | None) -> str:
+    return "" if place is None else "~".join(map(str, place))
+
+
+@serves(api.REPORT)
+async def report(request: web.Request, query: api.ReportQuery) -> api.Report:
+    """Report what has happened since an instant: the number of runs with each outcome, and what went wrong.
+
+    `troubles` has failed and missed slots, runs that wait for a node, long runs, lost nodes, and other open problems.
+    It leaves out slots that were rerun successfully. A trouble may name a command that helps. `wrong` is true if one of
+    the troubles needs attention.
+    """
+    await fresh_state(request)
+    return await report_since(node_of(request), start_ms(request, query.since), now_ms(request))
+
+
+async def _live_rows(
+    state: ClusterState, states: frozenset[RunState], jobs: list[str], node: str, limit: int
+) -> list[HistoryRow]:
+    """Return up to `limit` runs that have not ended, the newest first. A run that ends meanwhile may be left out."""
+    rows: list[HistoryRow] = []
+    async for run_id in iterate_cooperatively(list(reversed(state.runs))):
+        run = state.runs.get(run_id)
+        if run is None or run.parent or (states and run.state not in states) or (jobs and run.job_key not in jobs):
+            continue
+        if not node or any(name_of(state, attempt.member) == node for attempt in attempts_of(state, run)):
+            rows.append(row_of_run(state, run))
+            if len(rows) == limit:
+                break
+    return rows
+
+
+def _read_place(text: str | None) -> Place | None:
+    """Return the pagination cursor from ?after=, or None if the request is for the first page."""
+    if text is None:
+        return None
+    found = _PLACE.fullmatch(text)
+    if found is None:
+        raise BadRequest("query.after", f"{text!r:.80}: must be the `next` of the previous page")
+    ended_ms, outcome, job, slot_ms, name = found.groups()
+    return Place(int(ended_ms), int(outcome), int(job), int(slot_ms), name)

@@ -1,0 +1,149 @@
+"""Route that finds text in the outputs of runs, on all nodes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from fnmatch import fnmatchcase
+from functools import partial
+from itertools import chain, islice
+from typing import Final
+
+import aiohttp
+from aiohttp import web
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.members import Member, Role
+from peercron.core.model.runs import Run
+from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.run_finder import RunFinder
+from peercron.core.queries.runs import find_entry
+from peercron.daemon.background.outgoing_session import url_of
+from peercron.daemon.http.auth import forwarded_credentials
+from peercron.daemon.http.endpoints import serves
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.history_periods import start_ms
+from peercron.daemon.http.interfaces import CERTIFICATES, PEERS, node_of
+from peercron.daemon.http.outputs.stored import FORWARDED
+from peercron.daemon.http.request_parameters import fresh_state
+from peercron.execution.outputs.search import Match, find_text
+from peercron.formats.api import history as api
+from peercron.node.port import NodePort
+from peercron.views.json_rows import instant
+
+#: How long another node may take to search its outputs.
+NODE_S: Final = 10.0
+
+
+@serves(api.SEARCH_LOGS)
+async def search_logs(request: web.Request, query: api.SearchQuery) -> api.FoundLines:
+    """Find the lines that contain ?text= in the outputs that the nodes have kept. The text is not a pattern.
+
+    ?job= selects jobs, such as `etl-*`. For a lost node, the copies of its outputs on other nodes are searched.
+    `unsearched` lists the online nodes whose outputs could not be searched. `more` is true if there are more lines than
+    `limit`.
+    """
+    try:
+        api.searched_text(query.text)
+    except ValueError as error:
+        raise BadRequest("query.text", str(error)) from None
+    limit, since_ms = query.limit, start_ms(request, query.since)
+    node, state = node_of(request), await fresh_state(request)
+    others = [] if FORWARDED in request.headers else _others(node, state)
+    asked = [asyncio.ensure_future(_ask(request, node, member)) for member in others]
+    own = await asyncio.to_thread(partial(_search, node, state, query.text, since_ms / 1_000, query.job, limit + 1))
+    lines, unsearched, more = list(own), [], False
+    for member, answer in zip(others, await asyncio.gather(*asked), strict=True):
+        if answer is None:
+            unsearched.append(member.info.name)
+        else:
+            lines += answer["lines"]
+            more = more or answer["more"]
+    # If the state no longer records which node ran an attempt, other nodes search their copies of its output too. A
+    # line may then be found in the original and in a copy. Drop the line from the copy, whose `node` is empty.
+    originals = {(line["run"], line["line"]) for line in lines if line["node"]}
+    lines = [line for line in lines if line["node"] or (line["run"], line["line"]) not in originals]
+    lines.sort(key=lambda line: line["scheduled_for"], reverse=True)
+    return {"lines": lines[:limit], "unsearched": unsearched, "more": more or len(lines) > limit}
+
+
+def _others(node: NodePort, state: ClusterState) -> list[Member]:
+    """Return the other nodes that are online and run jobs."""
+    members = [member for member in state.members.values() if member.info.name != node.name and member.open]
+    return [member for member in members if member.info.role is not Role.WITNESS]
+
+
+def _search(
+    node: NodePort, state: ClusterState, text: str, since_s: float, jobs: str, most: int
+) -> list[api.FoundLine]:
+    """Search the outputs of this node's attempts, and the copies that it keeps of other nodes' outputs.
+
+    A copy is searched only if the node that ran the attempt is offline, unknown or a worker.
+    """
+    folder, runs = node.settings.data_dir, RunFinder()
+
+    def is_wanted(run_id: str, _: int) -> bool:
+        key = _job_of(state, run_id)
+        return fnmatchcase(key, jobs) or fnmatchcase(key.partition("/")[2], jobs)
+
+    def is_lost(run_id: str, token: int) -> bool:
+        if not is_wanted(run_id, token):
+            return False
+        member = state.members.get(_member_of(state, runs.find(state, run_id), run_id, token))
+        return member is None or not member.open
+
+    found: Iterator[tuple[Match, str]] = chain(
+        ((match, node.name) for match in find_text(folder / "output", text, since_s, is_wanted)),
+        ((match, "") for match in find_text(folder / "output-copies", text, since_s, is_lost)),
+    )
+    return [_view(state, runs.find(state, match.run_id), match, ran_on) for match, ran_on in islice(found, most)]
+
+
+def _job_of(state: ClusterState, run_id: str) -> str:
+    uid = run_id.partition("/")[0]
+    job = state.jobs.get(uid)
+    return job.key if job is not None else state.deleted_jobs.get(uid, "")
+
+
+def _member_of(state: ClusterState, run: Run | None, run_id: str, token: int) -> str:
+    """Return the id of the member that ran an attempt, or "" if the state no longer records it."""
+    if run is not None:
+        return next((attempt.member for attempt in run.tries if attempt.token == token), "")
+    entry = find_entry(state, run_id)
+    return entry.member if entry is not None and entry.token == token else ""
+
+
+def _view(state: ClusterState, run: Run | None, match: Match, ran_on: str) -> api.FoundLine:
+    """Return a found line as JSON. Its `node` is `ran_on` if the state does not know which node ran the attempt."""
+    member = _member_of(state, run, match.run_id, match.token)
+    slot = match.run_id.rpartition("/")[2].partition("#")[0]
+    slot_ms = run.slot_ms if run is not None else int(slot) if slot.isdecimal() else None
+    return {
+        "job": _job_of(state, match.run_id),
+        "run": match.run_id,
+        "scheduled_for": instant(slot_ms) or "",
+        "node": name_of(state, member) if member else ran_on,
+        "line": match.line,
+    }
+
+
+async def _ask(request: web.Request, node: NodePort, member: Member) -> api.FoundLines | None:
+    """Ask another node to search its outputs. Return its response, or None if the request failed."""
+    certificates = request.app[CERTIFICATES]
+    credentials = forwarded_credentials(request)
+    try:
+        async with (
+            asyncio.timeout(NODE_S),
+            request.app[PEERS].get(
+                url_of(node, member, api.SEARCH_LOGS.path),
+                params=dict(request.query),
+                headers={FORWARDED: node.name, **credentials},
+                ssl=certificates.current.http_client if certificates else True,
+            ) as response,
+        ):
+            if response.status != 200:
+                return None
+            found: api.FoundLines = await response.json()
+            return found
+    except (aiohttp.ClientError, OSError, ValueError):
+        return None

@@ -1,0 +1,149 @@
+"""Limits of the credential of a run on a worker: it covers its own run, and the data of its job's namespace.
+
+A worker may be stolen, so its runs get less than the runs on members, which can read everything. The worker token of
+an application has the same limits, and can also define and claim the application's jobs.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, Final
+from unicodedata import normalize
+
+from aiohttp import web
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import NAME_LENGTH_MAX
+from peercron.core.model.leases import LeaseKind
+from peercron.core.model.runs import Run
+from peercron.daemon.http.interfaces import node_of
+from peercron.errors import Refused
+from peercron.formats.api import (
+    application_jobs,
+    batches,
+    client_sessions,
+    external_triggers,
+    locks,
+    queues,
+    runs,
+    shared_state,
+    workers,
+)
+from peercron.formats.api.endpoint import Endpoint
+from peercron.node.commit import TIMEOUT_S
+
+Endpoints = frozenset[Endpoint[Any, Any]]
+
+#: Routes with the parameter `namespace` in their path.
+IN_NAMESPACE: Final[Endpoints] = frozenset(
+    {
+        *(shared_state.LIST, shared_state.GET, shared_state.PUT, shared_state.CAS, shared_state.INCR),
+        *(shared_state.DELETE, locks.GET, locks.ACQUIRE, locks.RENEW, locks.RELEASE),
+        *(queues.GET, queues.PUT, queues.DELETE, queues.PUT_ITEM, queues.PEEK, queues.PURGE, queues.GET_ITEM),
+        *(queues.RECEIVE, queues.REPLAY, queues.ACK, queues.NACK, queues.EXTEND),
+        *(queues.ACK_ITEM, queues.NACK_ITEM, queues.EXTEND_ITEM, queues.GET_CALL),
+    }
+)
+#: Routes whose parameter `name` may begin with a namespace.
+BY_FULL_NAME: Final[Endpoints] = frozenset({locks.FENCE, external_triggers.EMIT_EVENT})
+#: Routes whose parameter `id` is a run.
+OF_RUN: Final[Endpoints] = frozenset({runs.GET, runs.READ_LOG, runs.READ_PAYLOAD})
+#: The requests inside a batch or a frame connection are checked one by one, and sessions by `check_client_session`.
+CHECKED_LATER: Final[Endpoints] = frozenset(
+    {batches.RUN, batches.OPEN_FRAMES, client_sessions.OPEN, client_sessions.RENEW, client_sessions.CLOSE}
+)
+#: Routes for the token of an application. Their handlers call `check_namespace` or `check_client_session`.
+OF_APPLICATION: Final[Endpoints] = frozenset(
+    {
+        *(workers.IMPORT, application_jobs.OPEN, application_jobs.CHANGES, application_jobs.DECLARE),
+        *(application_jobs.WITHDRAW, application_jobs.CLAIM, application_jobs.FINISH),
+    }
+)
+
+
+@dataclass(frozen=True, slots=True)
+class WorkerRun:
+    """A run on a worker, or the application of a worker, that sends a request."""
+
+    namespace: str
+    #: The id of the run. For a shard also that of its parent, which may be its PEERCRON_RUN_ID.
+    run_ids: tuple[str, ...]
+    #: The group of an application's token. Empty: the sender is a run.
+    group: str = ""
+
+
+#: Set if the request has the credential of a run on a worker.
+WORKER_RUN: web.RequestKey[WorkerRun] = web.RequestKey("worker_run", WorkerRun)
+ENDPOINT: web.RequestKey[Endpoint[Any, Any]] = web.RequestKey("endpoint", Endpoint)
+
+
+def worker_run(state: ClusterState, run: Run) -> WorkerRun | None:
+    """Return the limits of a run with a live attempt, or None if it runs on a member.
+
+    The run's definition does not tell: a retry keeps it, but goes to the nodes that the job names now.
+    """
+    if run.live_attempt is None or run.live_attempt.member in state.members:
+        return None
+    return WorkerRun(run.job_key.partition("/")[0], (run.id, run.parent) if run.parent else (run.id,))
+
+
+def check_route(request: web.Request, sender: WorkerRun) -> None:
+    """Raise Refused unless the request stays within the sender's run and namespace."""
+    endpoint, path = request.get(ENDPOINT), request.match_info
+    if endpoint in CHECKED_LATER or (endpoint in OF_RUN and path["id"] in sender.run_ids):
+        return
+    if endpoint in OF_APPLICATION and sender.group:
+        return
+    if endpoint not in IN_NAMESPACE and endpoint not in BY_FULL_NAME:
+        raise _forbidden(sender, "for more, use an access token with other scopes")
+    namespace, slash, _ = normalize("NFC", path.get("name", "")).partition("/")
+    if path.get("namespace", namespace if slash else "default") != sender.namespace:
+        raise _forbidden(sender, f"write a key as {sender.namespace}:KEY, and other names as {sender.namespace}/NAME")
+
+
+def check_namespace(request: web.Request, namespace: str) -> None:
+    """Raise Refused if the request may not use this namespace."""
+    if namespace_of_sender(request) not in ("", namespace):
+        raise _forbidden(request[WORKER_RUN], f"it cannot use {namespace[:NAME_LENGTH_MAX]}")
+
+
+def namespace_of_sender(request: web.Request) -> str:
+    """Return the only namespace that the request may use, or "" if it may use all."""
+    sender: WorkerRun | None = request.get(WORKER_RUN)
+    return sender.namespace if sender is not None else ""
+
+
+async def check_was_issued(request: web.Request, token: int) -> None:
+    """Make sure that this node knows the lease with this token, so that the caller can check what it belongs to.
+
+    Otherwise a run on a worker could end a lease of another namespace through a node that lags behind.
+    """
+    node = node_of(request)
+    if WORKER_RUN in request and token > node.state.index:
+        await node.read_barrier(TIMEOUT_S)
+        if token > node.state.index:
+            raise Refused("stale_token", f"the cluster has not issued token {token}")
+
+
+async def check_client_session(request: web.Request, client: int) -> None:
+    """Raise Refused if a run on a worker names a session that was not opened for its namespace. 0: no session."""
+    sender: WorkerRun | None = request.get(WORKER_RUN)
+    if sender is None or not client:
+        return
+    await check_was_issued(request, client)
+    state = node_of(request).state
+    if (lease := state.leases.get(client)) is None:
+        return
+    namespace = state.schedulers.get(client, lease.namespace) if sender.group else lease.namespace
+    if lease.kind is not LeaseKind.CLIENT or namespace != sender.namespace:
+        raise _forbidden(sender, "open a client session with this credential")
+
+
+def _forbidden(sender: WorkerRun, advice: str) -> Refused:
+    who = (
+        "this worker token can use only its application's jobs"
+        if sender.group
+        else "a run on a worker can use only its own run"
+    )
+    data = f"the keys, locks, queues and events of namespace {sender.namespace}"
+    return Refused("forbidden", f"permission denied: {who}, and {data}; {advice}")

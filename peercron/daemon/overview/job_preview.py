@@ -1,0 +1,257 @@
+"""Previews a job definition for the user: the times of its next runs, and notes on probable mistakes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from datetime import UTC, datetime
+
+from peercron.alerts.mail import invalid_address
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import INSTANT_MS_MAX
+from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.policies import NOBODY, SIDE_BY_SIDE, Mode, Overlap
+from peercron.core.model.task_kinds import ApplicationTask, CommandTask
+from peercron.core.model.triggers import (
+    TIMED,
+    AtTrigger,
+    CronTrigger,
+    EventTrigger,
+    HookTrigger,
+    ManualTrigger,
+    QueueTrigger,
+    Trigger,
+    dates_of,
+)
+from peercron.core.placement.eligibility import is_candidate
+from peercron.core.queries.misfire_and_overlap import window_ms
+from peercron.core.queries.workers import each_node_for, worker_index, worker_named
+from peercron.core.schedule.calendars import next_included_slot, schedule_of
+from peercron.core.schedule.gaps import longest_gap
+from peercron.core.schedule.in_words import likely_mistake, schedule_in_words
+from peercron.core.schedule.slots import depends_on_uid, next_slot, skipped_local_time
+from peercron.core.schedule.zones import zone_named
+from peercron.daemon.overview.join_preview import notes_on_join
+from peercron.daemon.overview.secrets_preview import notes_on_secrets
+from peercron.formats.api.jobs_toml import Preview
+from peercron.system.text.remote_commands import note_on_remote_work
+from peercron.units import format_duration, format_instant
+from peercron.views.doctor.calendars import calendar_trouble
+from peercron.views.name_lists import first_names
+
+#: How many jobs of a file are shown with their schedule. People do not read more, and finding the next runs takes time.
+PREVIEWS_MAX = 200
+RUNS_SHOWN = 3
+YEAR_S = 366 * 86_400
+
+
+def preview(
+    state: ClusterState,
+    definition: Definition,
+    now_ms: int,
+    uid: str,
+    *,
+    new: bool,
+    planned: Mapping[str, Definition] | None = None,
+    runs: int = RUNS_SHOWN,
+) -> Preview:
+    """Return the schedule of a new or changed job, and `notes` about probable mistakes and about a join.
+
+    `planned`: the other definitions of the same file, by key. `runs`: how many of the next runs are shown.
+    """
+    found = [*notes_on_join(state, definition, planned or {}, now_ms), *notes(state, definition, now_ms, new=new)]
+    view = schedule_view(state, definition, now_ms, uid, runs)
+    return view | {"notes": found} if found else view
+
+
+def schedule_view(
+    state: ClusterState, definition: Definition, now_ms: int, uid: str = "", count: int = RUNS_SHOWN
+) -> Preview:
+    """Return a dict with a description of the schedule (`in_words`) and the times of the next runs (`next`).
+
+    Times of a cron schedule are in its time zone, all others in UTC. The result is empty if the job has no schedule.
+
+    `uid` is empty for a job that does not exist yet. If the cron expression of such a job contains `H`, the result has
+    no `next`, because the value of `H` is derived from the uid.
+    """
+    trigger = definition.trigger
+    if not isinstance(trigger, TIMED):
+        return {}
+    in_words: Preview = {"in_words": schedule_in_words(definition, uid)}
+    if not uid and depends_on_uid(trigger):
+        return in_words
+    zone = (zone_named(trigger.timezone) if isinstance(trigger, CronTrigger) else None) or UTC
+    runs = [datetime.fromtimestamp(slot / 1_000, UTC) for slot in _next_runs(state, definition, now_ms, uid, count)]
+    return in_words | {"next": [run.astimezone(zone).isoformat(timespec="seconds") for run in runs]}
+
+
+def _next_runs(state: ClusterState, definition: Definition, now_ms: int, uid: str, count: int) -> list[int]:
+    """Return the next slots that no calendar excludes, at most `count`."""
+    job, found, slot = Job(uid, definition, 0, 0, 0), list[int](), now_ms
+    for _ in range(count):
+        after = next_included_slot(job, state.calendars, slot)
+        if after is None or after > INSTANT_MS_MAX:
+            break
+        found.append(slot := after)
+    return found
+
+
+def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool) -> Iterator[str]:
+    """Yield notes on a new or changed definition that is valid, but may not do what its author wants."""
+    trigger, task = definition.trigger, definition.task
+    if isinstance(task, ApplicationTask):
+        yield from _notes_on_channels(state, definition)
+        return
+    if mistake := likely_mistake(trigger):
+        yield f"schedule: {mistake}"
+    yield from _notes_on_clock_changes(trigger, now_ms)
+    if (
+        dates_of(trigger)[1]
+        and next_slot(schedule_of(Job("", definition, 0, 0, 0), state.calendars), now_ms, "") is None
+    ):
+        yield "not_after: the schedule has no further slot up to this date, so the job runs only by hand"
+    yield from _notes_on_exit_codes(definition)
+    if isinstance(trigger, AtTrigger) and trigger.at_ms <= now_ms and definition.move is None:
+        late = _fate_of_late_slot(definition, now_ms - trigger.at_ms)
+        result = late if new else f"`peercron job explain {definition.name}` says what happened"
+        yield f"{format_instant(trigger.at_ms)} has passed: {result}"
+    if isinstance(trigger, ManualTrigger) and not definition.after and not definition.queue:
+        yield "no schedule and no other trigger: the job runs only by hand, with `peercron job run`"
+    yield from _notes_on_channels(state, definition)
+    if definition.mailto and (wrong := invalid_address(definition.mailto)) is not None:
+        yield f"mailto: {wrong!r:.80} is not an address like ops@example.org, so the output is not mailed"
+    if trouble := calendar_trouble(state, Job("", definition, 0, 0, 0), now_ms):
+        yield f"calendar: {trouble.what}; {trouble.advice}"
+    if isinstance(trigger, HookTrigger | EventTrigger | QueueTrigger) and definition.overlap is Overlap.FORBID:
+        event = {HookTrigger: "a call of the webhook", EventTrigger: "an event", QueueTrigger: "an item"}[type(trigger)]
+        yield f'overlap: {event} that comes during a run starts no run; with overlap = "queue_all" it waits'
+    yield from _notes_on_rolling(definition)
+    yield from _notes_on_gaps(state, definition, now_ms)
+    yield from _notes_on_flows(state, definition)
+    if isinstance(task, CommandTask) and len(task.argv) == 1 and " " in task.argv[0].strip():
+        yield f"command: {task.argv[0]!r:.80} is read as the name of one program; use `shell` for a command line"
+    if isinstance(task, CommandTask) and (note := note_on_remote_work(task.shell or task.argv)):
+        yield f"{'shell' if task.shell else 'command'}: {note}"
+    yield from notes_on_secrets(task)
+    yield from (_notes_on_workers if definition.workers else _notes_on_nodes)(state, definition)
+    if definition.pool and definition.pool not in state.pools:
+        pool = definition.pool
+        yield f"pool: {pool} does not exist, so runs wait; create it: peercron pool set {pool} SIZE"
+
+
+def _notes_on_rolling(definition: Definition) -> Iterator[str]:
+    rolls = definition.concurrency.per_job or definition.order or definition.max_failures is not None
+    rolls = rolls or bool(definition.workers)
+    if definition.mode is Mode.PARALLEL and rolls and not definition.timeout_ms:
+        yield "timeout: without one, a shard that hangs on one node can hold up the other nodes and later slots; set it"
+
+
+def _notes_on_channels(state: ClusterState, definition: Definition) -> Iterator[str]:
+    if definition.notify != NOBODY and not definition.notify.to:
+        yield "notify: without `to`, nobody gets alerts; a job's own `notify` replaces the one in [defaults]"
+    if unknown := [name for name in definition.notify.to if name not in state.channels]:
+        yield f"notify: there is no channel {unknown[0]}; `peercron channel set {unknown[0]} …` creates it"
+
+
+def _notes_on_exit_codes(definition: Definition) -> Iterator[str]:
+    if definition.exit_codes.retry and not (definition.retry.max or definition.queue):
+        yield "exit_codes: the job has no `retry`, so the codes in exit_codes.retry are not retried either"
+
+
+def _notes_on_gaps(state: ClusterState, definition: Definition, now_ms: int) -> Iterator[str]:
+    """Yield a note if `expect.success` raises an alarm although every run succeeds."""
+    limit_ms = definition.expect.success_ms
+    job = Job(state.job_uids.get(definition.key, ""), definition, 0, 0, 0)
+    gap = longest_gap(job, state.calendars, now_ms) if limit_ms else None
+    if gap is not None and gap.length_ms + definition.jitter_ms >= limit_ms:
+        length, jitter = format_duration(gap.length_ms), " and the jitter" * bool(definition.jitter_ms)
+        yield (
+            f"expect.success: {format_duration(limit_ms)} raises false alarms: the job has no slot for {length} after "
+            f"{format_instant(gap.from_ms)}; allow more than this gap{jitter}, plus the time of a run"
+        )
+
+
+def _notes_on_flows(state: ClusterState, definition: Definition) -> Iterator[str]:
+    """Yield warnings about two keys of a job that has `after`.
+
+    With `overlap` = "forbid", runs may be skipped. `flow` has an effect only when someone runs the job by hand.
+    """
+    if definition.after and definition.overlap is Overlap.FORBID:
+        yield (
+            "overlap: if the job still runs for an earlier slot, the next run may be skipped; "
+            'with overlap = "queue_all" it waits'
+        )
+    if len(definition.after) == 1 and definition.flow != SIDE_BY_SIDE:
+        yield (
+            "flow: this key applies only to the job that begins a flow; "
+            f"{definition.name} has `after`, so it begins a flow only when you run it by hand"
+        )
+
+
+def _fate_of_late_slot(definition: Definition, late_ms: int) -> str:
+    """Describe what happens to a new job whose only slot has passed: it runs at once, or the slot is skipped."""
+    window = window_ms(definition.misfire, 0)
+    if late_ms > window:
+        return (
+            f"the slot is older than the misfire window ({format_duration(window)}), "
+            "so it is skipped and the job never runs by itself"
+        )
+    return f"the slot is within the misfire window ({format_duration(window)}), so the job runs at once"
+
+
+def _notes_on_clock_changes(trigger: Trigger, now_ms: int) -> Iterator[str]:
+    """Yield a note if a clock change (DST) within the next year skips the local time of a slot.
+
+    There is no note if the hour field of the cron expression begins with *: such a job has many other slots that day.
+    """
+    if not isinstance(trigger, CronTrigger) or depends_on_uid(trigger):
+        return
+    fixed = [
+        text for text in trigger.expressions if len(fields := text.split()) >= 5 and not fields[-4].startswith("*")
+    ]
+    if not fixed:
+        return
+    trigger = replace(trigger, expression=fixed[0], more=tuple(fixed[1:]))
+    wall = skipped_local_time(trigger, "", now_ms // 1_000, now_ms // 1_000 + YEAR_S)
+    if wall is not None:
+        when = f"{datetime.fromtimestamp(wall, UTC):%Y-%m-%d %H:%M}"
+        yield f"schedule: {when} does not exist in {trigger.timezone}: the clocks go forward; see the key `dst`"
+
+
+def _notes_on_nodes(state: ClusterState, definition: Definition) -> Iterator[str]:
+    """Yield a note if a named node does not exist, or if no node matches `where`."""
+    names = {member.info.name for member in state.members.values()} | {seat.name for seat in state.seats.values()}
+    if not names:
+        return
+    unknown = [name for name in dict.fromkeys((*definition.nodes, *definition.order)) if name not in names]
+    if worker := next(filter(None, [worker_named(state, name) for name in unknown]), None):
+        yield f'nodes: {worker.info.name} is a worker, so it runs the job only with workers = ["{worker.group}"]'
+    elif unknown:
+        yield f"nodes: this cluster has no node {', '.join(unknown)}; it has {', '.join(sorted(names))}"
+    elif definition.where and not any(is_candidate(state, definition, member) for member in state.members.values()):
+        yield "where: no node of this cluster matches, so the job cannot run"
+
+
+def _notes_on_workers(state: ClusterState, definition: Definition) -> Iterator[str]:
+    """Yield a note if a group has no worker, if a named worker is not in the groups, or if none matches `where`."""
+    if not state.members:
+        return
+    empty = [group for group in definition.workers if group not in worker_index(state).groups]
+    if empty:
+        waits = ", so runs wait" if len(empty) == len(definition.workers) else ""
+        others = f"the groups are {first_names(known)}; " if (known := sorted(worker_index(state).groups)) else ""
+        yield (
+            f"workers: no worker has joined {', '.join(empty)}{waits}; {others}`peercron worker` joins with a token "
+            f"from `peercron token create NAME --scope worker --group {empty[0]}`"
+        )
+        return
+    named = dict.fromkeys((*definition.nodes, *definition.order))
+    unknown = [
+        name for name in named if (found := worker_named(state, name)) is None or found.group not in definition.workers
+    ]
+    if unknown:
+        yield f"nodes: there is no worker {', '.join(unknown)} in {', '.join(definition.workers)}"
+    elif definition.where and not any(
+        is_candidate(state, definition, each) for each in each_node_for(state, definition)
+    ):
+        yield f"where: no worker of {', '.join(definition.workers)} matches, so the job cannot run"

@@ -1,0 +1,42 @@
+"""The numbers that every page of the dashboard shows: problems, and the jobs of each namespace."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable
+from operator import itemgetter
+from typing import Final
+
+from peercron.core.cluster_state import ClusterState
+from peercron.daemon.overview.conditions import unwell_jobs
+from peercron.daemon.overview.jobs_by_namespace import first_namespaces
+from peercron.daemon.overview.problem_groups import open_groups
+from peercron.formats.api.overview import NamespaceCounts, Navigation
+from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively, list_cooperatively
+
+NAMESPACES_NAMED: Final = 50
+
+
+async def navigation_of(state: ClusterState, slow: Collection[str], now_ms: int) -> Navigation:
+    """Return the body of GET /v1/overview/navigation. `slow`: ids of the runs that take much longer than usual."""
+    unwell, groups = await unwell_jobs(state, slow), await open_groups(state, slow, now_ms)
+    jobs, failing, overdue = [await _by_namespace(keys) for keys in (state.job_uids, unwell.failing, unwell.overdue)]
+    namespaces = await list_cooperatively(
+        NamespaceCounts(name=name, jobs=count, failing=failing[name], overdue=overdue[name])
+        for name, count in jobs.items()
+    )
+    named = await first_namespaces(namespaces, NAMESPACES_NAMED)
+    return {
+        "problems": len(groups.by_cause) - groups.silenced,
+        "silenced": groups.silenced,
+        "jobs": len(state.jobs),
+        "namespaces": sorted(named, key=itemgetter("name")),
+        "more_namespaces": len(namespaces) - len(named),
+    }
+
+
+async def _by_namespace(keys: Iterable[str]) -> Counter[str]:
+    counts = Counter[str]()
+    async for part in iterate_cooperatively(in_parts(keys)):
+        counts.update([key.partition("/")[0] for key in part])
+    return counts

@@ -1,0 +1,36 @@
+"""Notes on secrets that a job has as text, or that it names in a way that peercron does not replace."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from peercron.core.model.task_kinds import ApplicationTask, HttpTask, SecretSource, Task, TcpTask
+from peercron.system.text.credentials import without_passwords
+
+#: ${TOKEN}, $TOKEN, ${{ secrets.TOKEN }} and {{ token }}. OData's `$filter` and a hash like `$2b$…` do not match.
+_PLACEHOLDER = re.compile(
+    r"\$\{[A-Za-z_]\w{0,60}(?::?-[^}]{0,60})?\}|\$?\{\{ *[\w.]{1,60} *\}\}|(?<!\w)\$[A-Z][A-Z0-9_]{2,60}\b"
+)
+
+
+def notes_on_secrets(task: Task) -> Iterator[str]:
+    """Yield a note for each text that looks as if it were replaced by a secret, and for a password in the URL."""
+    if isinstance(task, HttpTask):
+        yield from _notes_on_http(task)
+    elif not isinstance(task, TcpTask | ApplicationTask):
+        for entry in task.env:
+            if entry.source is SecretSource.LITERAL and (found := _PLACEHOLDER.fullmatch(entry.value)):
+                yield f'env.{entry.name}: {found[0]} is passed as it stands; a reference is like {{env = "NAME"}}'
+
+
+def _notes_on_http(task: HttpTask) -> Iterator[str]:
+    for key, text in (("url", task.url), *((f"headers.{name}", value) for name, value in task.headers)):
+        if found := _PLACEHOLDER.search(text):
+            prefix = ', prefix = "Bearer "' * text.startswith("Bearer ")
+            example = f'{{env = "NAME"{prefix}}}'
+            yield f"http.{key}: {found[0]} is sent as it stands; to read a secret on the node, write {example}"
+    if found := _PLACEHOLDER.search(task.body.decode(errors="replace")):
+        yield f"http: {found[0]} in the body is sent as it stands; only `url` and `headers` can have references"
+    if without_passwords(task.url) != task.url:
+        yield 'http.url: everybody with read access can see its password; write url = {file = "/path"}'

@@ -1,0 +1,127 @@
+"""Chooses the address and the directory of the node, and builds its command line."""
+
+from __future__ import annotations
+
+import errno
+import json
+import os
+import socket
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from peercron.client.node_directory import NodeRecord, reserve_port
+from peercron.embedded.node_spec import NodeSpec, variable_of
+from peercron.embedded.peers import HTTP_OFFSET
+from peercron.system.host.file_status import exists
+from peercron.system.net.address import beside, is_local, is_loopback, join_address, own_address, split_address
+
+#: Without `peers`, the node tries this many ports. They stay below the first HTTP port.
+PORTS_MAX: Final = HTTP_OFFSET
+#: Default options of each node. The environment and `options` override them. `--remove-dead-after` removes members that
+#: never return. Otherwise they would pile up.
+DEFAULTS: Final = {"--log-level": "warning", "--remove-dead-after": "5m"}
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """The identity in a node's data directory."""
+
+    id: str
+    address: str
+    #: Empty: the node has not joined a cluster yet.
+    cluster: str
+
+
+def read_member(directory: Path) -> Member | None:
+    """Return None if the directory has no identity, or a damaged one. Its node reports that when it starts."""
+    try:
+        found = json.loads((directory / "identity.json").read_bytes())
+        return Member(found["member"], found["address"], found["cluster"])
+    except (OSError, ValueError, KeyError, TypeError):
+        return None
+
+
+def own_addresses(spec: NodeSpec) -> list[str]:
+    """Return the addresses in `peers` that belong to this host. May block in the resolver.
+
+    With `expect`, `peers` holds DNS names, not addresses. Then return at most one address: that of this host.
+    """
+    if spec["expect"]:
+        return [address for address in map(own_address, spec["peers"]) if address][:1]
+    return [peer for peer in spec["peers"] if is_local(split_address(peer)[0])]
+
+
+def directory_of(folder: Path, spec: NodeSpec, address: str) -> Path:
+    """Return the directory for an address of `peers`. With `expect`, a replica may keep its data at a new address."""
+    return folder / (str(split_address(address)[1]) if spec["expect"] else address.replace(":", "-"))
+
+
+def own_directory(folder: Path, spec: NodeSpec, first: str, last: NodeRecord) -> Path:
+    """Return the node's directory. The cluster of one host keeps its data when its ports or its `peers` change."""
+    named = directory_of(folder, spec, first)
+    if spec["is_one_host"] and last.directory and not exists(named):
+        return folder / last.directory if exists(folder / last.directory) else named
+    return named
+
+
+class Ports:
+    """The ports that this node has reserved. They are reserved until the process ends."""
+
+    def __init__(self) -> None:
+        self._marks: dict[str, socket.socket] = {}
+
+    def reserve(self, address: str) -> bool:
+        """Return False if the node of another application has the address."""
+        host, port = split_address(address)
+        if address in self._marks or not is_loopback(host):
+            return True
+        mark = reserve_port(port + HTTP_OFFSET, host)
+        if mark is not None:
+            self._marks[address] = mark
+        return mark is not None
+
+    def release(self, address: str) -> None:
+        if (mark := self._marks.pop(address, None)) is not None:
+            mark.close()
+
+    def first_free(self, first: str, recorded: str) -> str:
+        """Reserve and return the recorded address, or else the first free one. Raises OSError if there is none."""
+        host, port = split_address(first)
+        candidates = (join_address(host, each) for each in range(port, port + PORTS_MAX))
+        for address in (*filter(None, [recorded]), *candidates):
+            if self.reserve(address) and can_listen(address) and can_listen(beside(address, HTTP_OFFSET)):
+                return address
+            self.release(address)
+        raise OSError(errno.EADDRINUSE, f"{PORTS_MAX} ports from {first} on are in use; name a free one in peers")
+
+
+def can_listen(address: str) -> bool:
+    """Return whether the port is free."""
+    host, port = split_address(address)
+    try:
+        socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET).close()
+    except OSError:
+        return False
+    return True
+
+
+def command_line(spec: NodeSpec, address: str, directory: Path, members_here: Sequence[str]) -> list[str]:
+    """Return the options of `peercron node` for the node at this address.
+
+    `members_here` has the addresses of the other members that release 0.3.0 has left on this host.
+    """
+    words = ["--self", address, "--data-dir", str(directory)]
+    if spec["expect"]:
+        words += ["--rejoin", "--peers", ",".join(spec["peers"]), "--expect", str(spec["expect"])]
+    elif not spec["is_one_host"]:
+        words += ["--rejoin", "--peers", ",".join(spec["peers"])]
+    elif members_here:
+        words += ["--rejoin", "--join", ",".join(members_here)]
+    else:
+        words += ["--rejoin", "--peers", address]
+    for flag, value in DEFAULTS.items():
+        if variable_of(flag) not in os.environ:
+            words += [flag, value]
+    return [*words, *(["--leave-on-terminate"] if spec["leaves"] else []), *spec["options"]]

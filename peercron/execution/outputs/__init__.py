@@ -1,0 +1,1 @@
+"""The outputs of attempts: their files, copies, retention and search."""

@@ -1,0 +1,98 @@
+"""Repeats the probes of this node at their intervals and keeps the verdict of each."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass, replace
+from typing import Protocol
+
+from peercron.core.model.health_checks import Check, CommandProbe, Probe
+from peercron.core.model.health_results import CheckProgress, after_result
+from peercron.execution.probes.limits import PROBES_AT_ONCE_MAX
+from peercron.execution.probes.single_probe import Prober, Result
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """A health check that this node runs, together with the host to probe."""
+
+    check: Check
+    #: The host of the checked node if its peers run the check (see `Check.by_peers`). Otherwise empty.
+    host: str
+
+
+def target(check: Check, host: str) -> Target:
+    """Return the target of a check. Jobs with the same check get equal targets, so one probe serves all of them."""
+    return Target(replace(check, name="", observers=0), host if check.by_peers else "")
+
+
+class ProberProtocol(Protocol):
+    """The methods of `Prober` that the schedule needs."""
+
+    async def look(self, probe: Probe, host: str, timeout_s: float) -> Result: ...
+    async def close(self) -> None: ...
+
+
+class ProbeSchedule:
+    """Repeats the probes that this node runs.
+
+    Args:
+        on_change: called when a target gets its first verdict, or when its verdict changes.
+        prober: runs the probes. Default: a `Prober`.
+        sleep: waits for some seconds.
+        hide_secrets: masks the output of a command, before it becomes the detail of a verdict.
+    """
+
+    def __init__(
+        self,
+        on_change: Callable[[], None],
+        prober: ProberProtocol | None = None,
+        sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+        hide_secrets: Callable[[Target, str], Awaitable[str]] | None = None,
+    ) -> None:
+        self._on_change, self._prober, self._sleep = on_change, prober or Prober(), sleep
+        self._hide_secrets = hide_secrets
+        self._tasks: dict[Target, asyncio.Task[None]] = {}
+        self._standings: dict[Target, tuple[CheckProgress, str]] = {}
+        self._slots = asyncio.Semaphore(PROBES_AT_ONCE_MAX)
+
+    def keep(self, wanted: Iterable[Target]) -> None:
+        """Probe exactly these targets from now on. Targets that are already probed keep their verdict."""
+        targets = dict.fromkeys(wanted)
+        for gone in self._tasks.keys() - targets.keys():
+            self._tasks.pop(gone).cancel()
+            self._standings.pop(gone, None)
+        loop = asyncio.get_running_loop()
+        for new in targets.keys() - self._tasks.keys():
+            self._tasks[new] = loop.create_task(self._watch(new))
+
+    def standing(self, probed: Target) -> tuple[CheckProgress, str]:
+        """Return the verdict on a target, and the detail of the result that last changed the verdict."""
+        return self._standings.get(probed, (CheckProgress(), ""))
+
+    async def close(self) -> None:
+        """Stop all probes."""
+        self.keep(())
+        await self._prober.close()
+
+    async def _watch(self, probed: Target) -> None:
+        check, loop = probed.check, asyncio.get_running_loop()
+        while True:
+            started_s = loop.time()
+            async with self._slots:
+                result = await self._prober.look(check.probe, probed.host, check.timeout_ms / 1_000)
+            await self._record(probed, result)
+            await self._sleep(max(0.0, check.interval_ms / 1_000 - (loop.time() - started_s)))
+
+    async def _record(self, probed: Target, result: Result) -> None:
+        before, detail = self.standing(probed)
+        after = after_result(before, probed.check, well=result.well)
+        changed = after.well is not before.well
+        if changed:
+            detail = result.detail
+            if self._hide_secrets is not None and isinstance(probed.check.probe, CommandProbe):
+                detail = await self._hide_secrets(probed, detail)
+        self._standings[probed] = (after, detail)
+        if changed:
+            self._on_change()

@@ -1,0 +1,146 @@
+"""Runs a single probe of a process, command, URL, TCP port or file."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from ssl import SSLContext
+from typing import NamedTuple
+
+from aiohttp import ClientError, ClientSession, DummyCookieJar, TCPConnector
+
+from peercron.core.model.health_checks import CommandProbe, EndpointProbe, FileProbe, Probe, ProcessProbe, UrlProbe
+from peercron.execution.probes.command import run_command
+from peercron.execution.probes.limits import (
+    HEADER_BYTES_MAX,
+    HEADERS_MAX,
+    PID_FILE_BYTES_MAX,
+    PROCESS_NAME_BYTES_MAX,
+    THREADS_MAX,
+)
+from peercron.system.net.tls.extra_authorities import trust_also
+from peercron.system.text.credentials import without_passwords
+from peercron.system.text.decoding import without_surrogates
+
+
+class Result(NamedTuple):
+    """The result of one probe, and its reason as text."""
+
+    well: bool
+    detail: str
+
+
+class Prober:
+    """Runs probes of local processes, commands and files, and of URLs and TCP ports."""
+
+    def __init__(self) -> None:
+        self._session: ClientSession | None = None
+        #: Separate threads, so that a disk that hangs does not block other work.
+        self._threads = ThreadPoolExecutor(THREADS_MAX, "health")
+
+    async def look(self, probe: Probe, host: str, timeout_s: float) -> Result:
+        """Run a probe and return its result. A probe that takes longer than `timeout_s` returns a failure.
+
+        `host`: the host of the checked node. A probe that names only a port connects to this host.
+        """
+        try:
+            async with asyncio.timeout(timeout_s):
+                well, detail = await self._look(probe, host)
+        except TimeoutError:
+            return Result(False, f"no answer within {timeout_s:g} s")
+        except (OSError, ClientError, ValueError) as error:
+            well, detail = False, str(error) or type(error).__name__
+        return Result(well, without_passwords(without_surrogates(detail)))
+
+    async def close(self) -> None:
+        if self._session is not None:
+            await self._session.close()
+        self._threads.shutdown(wait=False, cancel_futures=True)
+
+    async def _in_thread(self, look: Callable[[str], Result], argument: str) -> Result:
+        return await asyncio.get_running_loop().run_in_executor(self._threads, look, argument)
+
+    async def _look(self, probe: Probe, host: str) -> Result:
+        match probe:
+            case ProcessProbe(pid_file, name):
+                return await self._in_thread(_pid_file, pid_file) if pid_file else await self._in_thread(_name, name)
+            case CommandProbe(argv):
+                code, last_line = await run_command(argv)
+                return Result(code == 0, f"exit code {code}" + (f": {last_line}" if last_line else ""))
+            case UrlProbe():
+                return await self._url(probe)
+            case EndpointProbe(other_host, port):
+                return await _endpoint(other_host or host, port)
+            case FileProbe(path):
+                return await self._in_thread(_file, path)
+
+    async def _url(self, probe: UrlProbe) -> Result:
+        if self._session is None:
+            # A new connection for each probe, because a reused one does not show whether the server accepts
+            # connections.
+            connector = TCPConnector(limit=0, force_close=True)
+            self._session = ClientSession(
+                connector=connector,
+                cookie_jar=DummyCookieJar(),
+                max_line_size=HEADER_BYTES_MAX,
+                max_field_size=HEADER_BYTES_MAX,
+                max_headers=HEADERS_MAX,
+            )
+        trusted: SSLContext | bool = True
+        if probe.ca:
+            trusted = await asyncio.get_running_loop().run_in_executor(self._threads, trust_also, probe.ca)
+        async with self._session.get(probe.url, allow_redirects=False, ssl=trusted) as answer:
+            well = answer.status in probe.expect_status if probe.expect_status else 200 <= answer.status < 300
+            return Result(well, f"HTTP {answer.status} {answer.reason or ''}".rstrip())
+
+
+async def _endpoint(host: str, port: int) -> Result:
+    _, writer = await asyncio.open_connection(host, port)
+    writer.close()
+    with suppress(OSError):
+        await writer.wait_closed()
+    return Result(True, f"{host} port {port} accepts connections")
+
+
+def _file(path: str) -> Result:
+    exists = os.path.lexists(path)
+    return Result(exists, f"{path} exists" if exists else f"{path} does not exist")
+
+
+def _pid_file(path: str) -> Result:
+    with open(path, "rb") as file:
+        text = file.read(PID_FILE_BYTES_MAX).split()
+    if not text or not text[0].isdigit():
+        return Result(False, f"{path} contains no process id")
+    pid = int(text[0])
+    alive = _state_of(str(pid)) not in (None, b"Z", b"X")
+    return Result(alive, f"process {pid} of {path} " + ("is alive" if alive else "is not alive"))
+
+
+def _name(name: str) -> Result:
+    wanted = name.encode()[:PROCESS_NAME_BYTES_MAX]
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        if _name_of(pid) == wanted and _state_of(pid) not in (None, b"Z", b"X"):
+            return Result(True, f"process {pid} has the name {name}")
+    return Result(False, f"no process has the name {name}")
+
+
+def _name_of(pid: str) -> bytes | None:
+    try:
+        with open(f"/proc/{pid}/comm", "rb") as file:
+            return file.read().rstrip(b"\n")
+    except OSError:  # the process has ended meanwhile
+        return None
+
+
+def _state_of(pid: str) -> bytes | None:
+    """Return the letter of the process state, see proc(5). None: there is no such process."""
+    try:
+        with open(f"/proc/{pid}/stat", "rb") as file:
+            line = file.read(4_096)
+    except OSError:
+        return None
+    return line[line.rfind(b")") + 2 :][:1]  # the name is in parentheses, and may itself contain parentheses

@@ -1,0 +1,389 @@
+"""Starts and stops this node's attempts as its assignments say, and reports their results to the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Coroutine
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final
+
+from peercron.clock import Clock
+from peercron.core.command_result import Refusal, Refused
+from peercron.core.commands import Command
+from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptReady, AttemptStarted, Contend
+from peercron.core.limits import CALLS_PER_UNSTARTED, LOST_AFTER_MS_MAX
+from peercron.core.model.runs import AttemptState
+from peercron.core.reasons import words
+from peercron.core.reconciler.attempts import (
+    CancelUnstarted,
+    Instruction,
+    JoinContest,
+    ReportReady,
+    ReportStart,
+    Start,
+    StartPrepared,
+    Stop,
+    decide,
+)
+from peercron.errors import ProposalError
+from peercron.execution import reasons
+from peercron.execution.interfaces import AttemptResult, Executor
+from peercron.execution.reconciler.attempt_extensions import AttemptExtensions
+from peercron.execution.reconciler.interfaces import AssignmentSource, Submit
+
+log = logging.getLogger(__name__)
+
+#: Timeout of one report to the cluster.
+REPORT_TIMEOUT_S: Final = 5.0
+#: The report of an attempt's start or end may get lost. The node waits this long before it sends the report again.
+REPORT_PAUSE_S: Final = 0.2
+#: If the cluster refuses the report of an attempt's end for a reason that is not in DECIDED, for example an internal
+#: error, the node waits this long before it sends the report again.
+REFUSED_PAUSE_S: Final = 5.0
+#: These refusals mean that the attempt no longer belongs to this node. The node then stops reporting the attempt's end.
+DECIDED: Final = frozenset({Refusal.STALE_TOKEN, Refusal.NOT_FOUND})
+#: A restarting node waits this long for the commit of its attempts' `lost_after`, and checks every RESTART_POLL_S.
+RESTART_WAIT_S, RESTART_POLL_S = 1.0, 0.02
+#: The node delays the report of an attempt's start by this time. If the attempt ends meanwhile, a single report covers
+#: both the start and the end.
+SHORT_S: Final = 0.25
+#: From this feature level on, `AttemptFinished` can also contain the attempt's start time, its result, and its CPU and
+#: memory usage.
+DETAILS_LEVEL: Final = 3
+#: Replaces SHORT_S while this node can take no more attempts. Until its start is reported, an attempt counts toward the
+#: limit NODE_UNSTARTED_MAX, so an early report can make room for another attempt.
+#: For repeatable HTTP or TCP calls, both the limit and this delay are CALLS_PER_UNSTARTED times as large.
+SHORT_WITHOUT_ROOM_S: Final = 0.02
+#: After the node has reported the end of an attempt, it collects further ends for this time and reports them in one
+#: batch. This saves log entries and thus time.
+ENDS_GATHERED_S: Final = 0.01
+#: States of an attempt that has not started, as far as the cluster knows.
+NOT_STARTED: Final = frozenset({AttemptState.ASSIGNED, AttemptState.READY})
+
+
+class Reconciler:
+    """Starts and stops attempts, until this node runs exactly those that are assigned to it.
+
+    Args:
+        node_id: the id of this member or worker.
+        source: has the assignments.
+        clock: monotonic time, for the lease.
+        submit: submits a report to the cluster.
+        supervisor: runs the attempts.
+        lost_after_max_ms: the largest `lost_after` that this node asks for.
+    """
+
+    def __init__(
+        self,
+        *,
+        node_id: str,
+        source: AssignmentSource,
+        clock: Clock,
+        submit: Submit,
+        supervisor: Executor,
+        lost_after_max_ms: int = LOST_AFTER_MS_MAX,
+    ) -> None:
+        self._node_id, self._source = node_id, source
+        self._clock, self._submit, self._supervisor = clock, submit, supervisor
+        supervisor.on_ready = self._report_ready
+        self._extensions = AttemptExtensions(source, clock, submit, supervisor, lost_after_max_ms)
+        #: (run id, token) of the attempts that this or an earlier process of the node has launched. An attempt is
+        #: removed when its process has ended and the replicated state no longer lists it as live.
+        self._launched: dict[tuple[str, int], None] = {}
+        #: Instructions being carried out, so that none is carried out twice.
+        self._in_progress: set[Instruction] = set()
+        self._tasks: dict[asyncio.Task[None], None] = {}
+        #: (run id, token) -> (delayed report of the attempt's start, timer that sends it). If the attempt ends first,
+        #: the timer is cancelled, and the report of the end includes the start.
+        self._starts: dict[tuple[str, int], tuple[AttemptStarted, asyncio.TimerHandle]] = {}
+        #: Reports of finished attempts, which are sent together when `_ends_timer` fires. While that timer is not
+        #: running, each report is sent at once.
+        self._ends: list[AttemptFinished] = []
+        self._ends_timer: asyncio.TimerHandle | None = None
+        self._seen_index = -1
+        #: Number of this node's session at the last call of `after_turn`. 0: there was none yet.
+        self._session = 0
+        #: True: the node is shutting down and starts no more attempts.
+        self.stopping = False
+        #: Until when this node's lease allows it to start attempts, in monotonic seconds.
+        self._may_start_until_s = float("-inf")
+
+    @property
+    def held(self) -> tuple[tuple[str, int], ...]:
+        """The attempts that a new session must adopt: running, being ended, or ended and still live in the state."""
+        return tuple(self._launched)
+
+    def inherit(self) -> None:
+        """Take on the attempts of earlier processes of this node. Call this once, when the supervisor has started."""
+        for key in self._supervisor.held():
+            self._launched[key] = None
+            self._extensions.add(key)
+
+    async def prepare_restart(self) -> None:
+        """Start no more attempts, and raise the `lost_after` of the running ones so that they outlive a restart.
+
+        Waits at most RESTART_WAIT_S for the commits. An attempt without one keeps the value that it has.
+        """
+        self.stopping = self._extensions.restarts = True
+        with suppress(TimeoutError):
+            async with asyncio.timeout(RESTART_WAIT_S):
+                while self._extensions.lacking():
+                    for run_id, token in tuple(self._starts):
+                        self._report_start_now(run_id, token)
+                    self._extensions.ask(at_once=True)
+                    await asyncio.sleep(RESTART_POLL_S)
+        self._extensions.pass_on()
+
+    def after_turn(self, session: int, *, always: bool = False) -> None:
+        """Start and stop attempts if the state index has changed, or `always`. Call this often while attempts exist."""
+        self._session = session
+        if not self._lacks_session():
+            self._extensions.ask()
+        if self._source.index == self._seen_index and not always:
+            return
+        self._seen_index = self._source.index
+        self._extensions.pass_on()
+        self._forget_ended()
+        instructions = decide(self._source.assignments(session), self._launched.keys())
+        # After a wrong `confirm-down`, an attempt that the cluster has given up may still be ending here.
+        running = self._supervisor.running
+        ending = {each.run_id for each in instructions if type(each) is Stop and (each.run_id, each.token) in running}
+        for instruction in instructions:
+            self._carry_out(instruction, ending)
+
+    def extend_lease(self, stop_at_s: float, renew_s: float) -> None:
+        """Let attempts start until `renew_s` before the lease ends.
+
+        `stop_at_s` is the end of the lease, in monotonic seconds. `renew_s` is the time between two renewals. If less
+        than `renew_s` of the lease is left, a renewal is overdue, because this machine or the leader is too busy. An
+        attempt started at that point might be killed and repeated on another node. So new attempts wait for the next
+        renewal.
+        """
+        self._may_start_until_s = stop_at_s - renew_s
+
+    def started(self, run_id: str, token: int, started_ms: int) -> None:
+        """Report the start of an attempt. From feature level 3 on, the report is sent after a short delay.
+
+        If the attempt ends during this delay, one report contains its start and its end. The delay is shorter while
+        this node can take no more attempts; see SHORT_WITHOUT_ROOM_S.
+        """
+        command = AttemptStarted(run_id, token, started_ms)
+        self._extensions.started((run_id, token))
+        if self._source.level < DETAILS_LEVEL:
+            self._background(self._report_start(command))
+            return
+        timer = asyncio.get_running_loop().call_later(
+            self._start_delay_s(run_id, token), self._report_start_now, run_id, token
+        )
+        self._starts[run_id, token] = command, timer
+
+    def _start_delay_s(self, run_id: str, token: int) -> float:
+        if self._source.has_room():
+            return SHORT_S
+        terms = self._source.terms((run_id, token))
+        return SHORT_WITHOUT_ROOM_S * (CALLS_PER_UNSTARTED if terms is not None and terms.is_repeatable_call else 1)
+
+    def _report_ready(self, run_id: str, token: int) -> None:
+        """Report that an attempt is prepared and is waiting for the other shards of its run."""
+        instruction = ReportReady(run_id, token)
+        if self._claim(instruction):
+            self._background(self._report_once(AttemptReady(run_id, token)), instruction)
+
+    def finished(self, result: AttemptResult) -> None:
+        """Report the end of an attempt again and again, until the cluster accepts the report or refuses it for good."""
+        if begun := self._starts.pop((result.run_id, result.token), None):
+            begun[1].cancel()
+        command = AttemptFinished(
+            result.run_id,
+            result.token,
+            result.outcome,
+            result.finished_ms,
+            result.exit_code,
+            result.reason,
+            result.output_tail,
+            **_details(result) if self._source.level >= DETAILS_LEVEL else {},
+        )
+        self._ends.append(command)
+        if self._ends_timer is None:
+            self._report_ends()
+
+    async def settle(self, seconds: float) -> None:
+        """Wait until all pending reports are delivered, but not longer than `seconds`."""
+        for run_id, token in tuple(self._starts):
+            self._report_start_now(run_id, token)
+        self._report_ends()
+        if self._tasks:
+            await asyncio.wait(self._tasks, timeout=seconds)
+
+    def close(self) -> None:
+        self._extensions.close()
+        for task in self._tasks:
+            task.cancel()
+        for _, timer in self._starts.values():
+            timer.cancel()
+        if self._ends_timer is not None:
+            self._ends_timer.cancel()
+
+    def _carry_out(self, instruction: Instruction, ending: set[str]) -> None:
+        if self.stopping and self._give_back(instruction):
+            return
+        match instruction:
+            case Start() | ReportStart() if self._must_wait() or instruction.run_id in ending:
+                # Start nothing now, and check again after the next turn. The attempt starts once the lease is renewed.
+                # If the node stops or its session expires first, another node gets the run.
+                self._seen_index = -1
+            case Start(run_id, token, held):
+                self._launch(run_id, token, held=held)
+            case Stop(run_id, token, reason):
+                if (run_id, token) in self._supervisor.running and self._claim(instruction):
+                    self._supervisor.stop(run_id, token, reason)
+            case ReportStart(run_id, token):
+                if self._claim(instruction):
+                    started = AttemptStarted(run_id, token, self._source.now_ms)
+                    self._background(self._report_once(self._with_first_value(started)), instruction)
+            case ReportReady(run_id, token):
+                if (run_id, token) in self._supervisor.ready and self._claim(instruction):
+                    self._background(self._report_once(AttemptReady(run_id, token)), instruction)
+            case StartPrepared(run_id, token):
+                self._supervisor.release(run_id, token)
+            case JoinContest(run_id):
+                if not self.stopping and self._claim(instruction):
+                    self._background(self._report_once(Contend(run_id, self._node_id, self._session)), instruction)
+            case CancelUnstarted(run_id, token, reason):
+                if self._claim(instruction):
+                    now_ms = self._source.now_ms
+                    end = AttemptFinished(run_id, token, AttemptState.CANCELLED, now_ms, reason=reason)
+                    self._background(self._report_once(end), instruction)
+
+    def _must_wait(self) -> bool:
+        return self.stopping or self._clock.monotonic() >= self._may_start_until_s
+
+    def _launch(self, run_id: str, token: int, *, held: bool) -> None:
+        spec = self._source.spec((run_id, token), held=held)
+        if spec is None:
+            self._seen_index = -1
+            return
+        self._launched[run_id, token] = None
+        self._supervisor.launch(spec)
+        self._extensions.add((run_id, token))
+        log.info("attempt_started", extra={"job": spec.job_key, "run": run_id, "attempt": spec.attempt, "token": token})
+
+    def _give_back(self, instruction: Instruction) -> bool:
+        """Report an attempt as lost instead of starting it, so that its run need not wait until this node has stopped.
+
+        Return False if the instruction starts nothing, or if the attempt must stay here.
+        """
+        match instruction:
+            case Start(run_id, token):
+                # With at_most_once, the cluster records the start before the process exists.
+                is_recorded = self._source.state_of((run_id, token)) is AttemptState.STARTED
+            case ReportStart(run_id, token):
+                is_recorded = False
+            case _:
+                return False
+        if not is_recorded and not self._source.can_give_back(run_id):
+            return False
+        self._launched[run_id, token] = None
+        now_ms, reason = self._clock.wall_ms(), reasons.not_started(reasons.NODE_STOPPING)
+        lost = AttemptResult(run_id, token, AttemptState.LOST, None, None, now_ms, reason)
+        self.finished(replace(lost, never_started=True))
+        return True
+
+    def _claim(self, instruction: Instruction) -> bool:
+        """Mark an instruction as in progress. Return False if it already is."""
+        if instruction in self._in_progress:
+            return False
+        self._in_progress.add(instruction)
+        return True
+
+    def _with_first_value(self, started: AttemptStarted) -> AttemptStarted:
+        return replace(started, lost_after_ms=self._extensions.first_value_ms((started.run_id, started.token)))
+
+    def _forget_ended(self) -> None:
+        for key in list(self._launched):
+            if key not in self._supervisor.running and self._source.has_ended(key):
+                del self._launched[key]
+                self._extensions.remove(key)
+                self._supervisor.forget(*key)
+        self._in_progress = {
+            i for i in self._in_progress if not isinstance(i, Stop) or (i.run_id, i.token) in self._launched
+        }
+
+    async def _report_once(self, command: Command) -> None:
+        try:
+            await self._submit(command, REPORT_TIMEOUT_S)
+        except ProposalError as error:
+            log.debug("report_lost", extra={"command": type(command).__name__, "reason": str(error)})
+
+    def _report_start_now(self, run_id: str, token: int) -> None:
+        command, timer = self._starts.pop((run_id, token))
+        timer.cancel()
+        self._background(self._report_start(command))
+
+    async def _report_start(self, command: AttemptStarted) -> None:
+        """Report a start again and again, until the state has it or the attempt is over."""
+        while self._is_unstarted(command.run_id, command.token):
+            if not self._lacks_session():
+                await self._report_once(self._with_first_value(command))
+            if self._is_unstarted(command.run_id, command.token):
+                await asyncio.sleep(REPORT_PAUSE_S)
+
+    def _is_unstarted(self, run_id: str, token: int) -> bool:
+        """Return whether the attempt runs here, and the state does not know yet that it has started."""
+        return (run_id, token) in self._supervisor.running and self._source.state_of((run_id, token)) in NOT_STARTED
+
+    def _report_ends(self) -> None:
+        if self._ends_timer is not None:
+            self._ends_timer.cancel()
+        ends, self._ends, self._ends_timer = self._ends, [], None
+        for command in ends:
+            self._background(self._report_end(command))
+        if ends:
+            self._ends_timer = asyncio.get_running_loop().call_later(ENDS_GATHERED_S, self._report_ends)
+
+    async def _report_end(self, command: AttemptFinished) -> None:
+        while True:
+            if self._lacks_session():
+                await asyncio.sleep(REPORT_PAUSE_S)
+                continue
+            try:
+                verdict = await self._submit(command, REPORT_TIMEOUT_S)
+            except ProposalError as error:
+                # The attempt stays live in the replicated state until the cluster ends it, so repeat the report until
+                # there is a verdict. If the run has moved to another node, the cluster refuses the report as stale,
+                # which also ends this loop.
+                log.info("attempt_end_not_reported_yet", extra={"run": command.run_id, "reason": str(error)})
+                await asyncio.sleep(REPORT_PAUSE_S)
+            else:
+                if not isinstance(verdict, Refused) or verdict.code in DECIDED:
+                    log.info("attempt_finished", extra={"run": command.run_id, "outcome": str(command.outcome)})
+                    return
+                if verdict.code is Refusal.STALE_SESSION:  # the next session adopts the attempt, and reports its end
+                    await asyncio.sleep(REPORT_PAUSE_S)
+                    continue
+                log.error("attempt_end_refused", extra={"run": command.run_id, "reason": words(verdict.detail)})
+                await asyncio.sleep(REFUSED_PAUSE_S)
+
+    def _lacks_session(self) -> bool:
+        """Return whether the cluster would refuse each report now, because this node's session is not open."""
+        return bool(self._session) and not self._source.is_open(self._session)
+
+    def _background(self, work: Coroutine[Any, Any, None], instruction: Instruction | None = None) -> None:
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks[task] = None
+
+        def finish(done: asyncio.Task[None]) -> None:
+            self._tasks.pop(done, None)
+            if instruction is not None:
+                self._in_progress.discard(instruction)
+                self._seen_index = -1  # the next turn calls `decide` again, because the instruction may have failed
+
+        task.add_done_callback(finish)
+
+
+def _details(result: AttemptResult) -> dict[str, Any]:
+    """Return the fields of `AttemptFinished` that members of release 0.2.0 do not know."""
+    started_ms = NEVER_STARTED if result.never_started else result.started_ms or 0
+    return {"started_ms": started_ms, "result": result.result, "cpu_ms": result.cpu_ms, "peak_bytes": result.peak_bytes}

@@ -1,0 +1,151 @@
+"""The cluster as a whole: status, pause, snapshots and metrics. /livez and /readyz check only the answering node."""
+
+from typing import Final, Literal, NotRequired, TypedDict
+
+from peercron.core.model.tokens import Scope
+from peercron.formats.api.endpoint import JSON, TEXT, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
+from peercron.formats.api.field_types import Count, DurationOrSeconds, InputInstant, Instant, JsonObject, Query, ValueOf
+from peercron.formats.api.members import MemberView
+from peercron.formats.api.workers import WorkerSummary
+
+PLAIN: Final = "text/plain"
+
+
+class Status(TypedDict):
+    """The cluster as the answering node sees it.
+
+    node: the answering node
+    runs_as: the user that the answering node runs as; only root can run jobs as other users
+    healthy: true if there is a leader and all members are healthy; it says nothing about workers
+    leader: null if the node knows no leader
+    level: feature level that all members support and use
+    tzdata: version of the time zone database on the answering node
+    quorum: number of voters needed for a majority
+    survives: number of voters that can still fail without stopping the cluster
+    halted: why this node has stopped; null if it is running normally
+    paused: true if the schedules of all jobs are paused
+    paused_until: when this pause ends by itself; missing if it has no end
+    notes: problems of the cluster or of the answering node, in sentences for people
+    note_codes: a stable name for each of the notes, in the same order
+    workers: counts by group; only in GET /v1/status and /v1/overview; missing if the cluster has no workers
+    scopes: what the sender of the request may do; only in GET /v1/status
+    caller: the sender of the request, such as "token ops"; empty: it needed no token; only in GET /v1/status
+    """
+
+    cluster: str
+    node: str
+    runs_as: str
+    healthy: bool
+    leader: str | None
+    term: Count
+    index: Count
+    level: Count
+    tzdata: str
+    voters: Count
+    quorum: Count
+    survives: Count
+    halted: str | None
+    paused: bool
+    paused_until: NotRequired[Instant]
+    notes: list[str]
+    note_codes: list[str]
+    members: list[MemberView]
+    workers: NotRequired[WorkerSummary]
+    scopes: NotRequired[list[ValueOf[Scope]]]
+    caller: NotRequired[str]
+
+
+class Digest(TypedDict):
+    """A digest of the state. At the same index it is equal on all nodes."""
+
+    index: Count
+    digest: str
+
+
+class FindingView(TypedDict):
+    """A problem that the doctor found.
+
+    severity: "note" if the problem may be intended
+    check: stable name of the check, for programs
+    where: "cluster", or a kind and a name like "node a" or "job default/x"
+    advice: what to do, if possible with a command
+    """
+
+    severity: Literal["critical", "warning", "note"]
+    check: str
+    where: str
+    what: str
+    advice: str
+
+
+class Diagnosis(TypedDict):
+    """The problems that a node found, the worst first.
+
+    node: the answering node
+    leader: null if the node knows no leader
+    """
+
+    node: str
+    leader: str | None
+    term: Count
+    index: Count
+    tzdata: str
+    findings: list[FindingView]
+
+
+class DoctorQuery(Query):
+    """The scope of a diagnosis.
+
+    scope: with `node`, list only the answering node's problems
+    """
+
+    scope: Literal["all", "node"] = "all"
+
+
+class CheckQuery(Query):
+    """How a check of the node is shown.
+
+    verbose: list each check
+    """
+
+    verbose: bool = False
+
+
+_CHECK: Final = dict.fromkeys((200, 503), Content(kinds={PLAIN: TEXT}))
+
+
+class ClusterPauseBody(JsonObject):
+    """How long to pause all jobs. Without `duration` and `until`, the pause lasts until somebody ends it."""
+
+    duration: DurationOrSeconds | None = None
+    until: InputInstant | None = None
+
+
+STATUS: Final = Endpoint[NoQuery, Status](
+    "getStatus", "GET", "/v1/status", Scope.READ, reads=Reads.ONCE, missing_errors=(503,)
+)
+PAUSE: Final = Endpoint[ClusterPauseBody, Status]("pauseCluster", "POST", "/v1/cluster:pause", Scope.ADMIN)
+RESUME: Final = Endpoint[NoFields, Status]("resumeCluster", "POST", "/v1/cluster:resume", Scope.ADMIN)
+DIGEST: Final = Endpoint[NoQuery, Digest](
+    "getDigest", "GET", "/v1/digest", Scope.READ, reads=Reads.ONCE, missing_errors=(503,)
+)
+LIVE: Final = Endpoint[CheckQuery, NotJson]("isAlive", "GET", "/livez", None, responses=_CHECK)
+READY: Final = Endpoint[CheckQuery, NotJson]("isReady", "GET", "/readyz", None, responses=_CHECK)
+METRICS: Final = Endpoint[NoQuery, NotJson](
+    "readMetrics",
+    "GET",
+    "/metrics",
+    Scope.READ,
+    responses={200: Content(kinds={PLAIN: TEXT, "application/openmetrics-text": TEXT})},
+)
+DOCTOR: Final = Endpoint[DoctorQuery, Diagnosis](
+    "diagnose", "GET", "/v1/doctor", Scope.READ, reads=Reads.ONCE, missing_errors=(503,)
+)
+DESCRIBE: Final = Endpoint[NoQuery, NotJson](
+    "describe",
+    "GET",
+    "/openapi.json",
+    None,
+    responses={200: Content(kinds={JSON: {"type": "object"}}, headers=("ETag",)), 304: Content(headers=("ETag",))},
+    headers=("Known-ETag",),
+)

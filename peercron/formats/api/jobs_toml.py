@@ -1,0 +1,178 @@
+"""Job files (jobs.toml): plan, apply and export all jobs at once."""
+
+from typing import Annotated, Any, Final, Literal, NotRequired, TypedDict
+
+import msgspec
+from msgspec import Meta
+
+from peercron.core.model.tokens import Scope
+from peercron.core.schedule.zones import zone_named
+from peercron.formats.api.endpoint import JSON, TEXT, Content, Endpoint, NotJson, Reads
+from peercron.formats.api.field_types import AnyJson, Count, Instant, JsonObject, Key, Number, Query, parsed_by
+from peercron.formats.api.jobs import TOML as TOML
+from peercron.formats.api.jobs import JobFilters
+from peercron.formats.jobspec.schema import JobTable
+
+TAG: Final = "job files"
+
+
+class JobsFile(JsonObject):
+    """The content of a jobs.toml.
+
+    owner: owner of these jobs; `prune` needs it
+    defaults: defaults for the keys of all jobs
+    """
+
+    version: Literal[1] = 1
+    owner: str = ""
+    defaults: dict[str, Any] = msgspec.field(default_factory=dict)
+    jobs: list[JobTable] = msgspec.field(default_factory=list)
+
+
+class ExportedJobs(JobsFile):
+    """The content of a jobs.toml, as the export in JSON has it.
+
+    owner: owner of these jobs; `prune` needs it
+    defaults: defaults for the keys of all jobs
+    """
+
+
+class Preview(TypedDict):
+    """The schedule of a new or changed job, and notes about probable mistakes."""
+
+    in_words: NotRequired[str]
+    next: NotRequired[list[str]]
+    notes: NotRequired[list[str]]
+
+
+_From = TypedDict("_From", {"from": Instant})
+
+
+class Day(_From):
+    """The slots of a draft on the day of its next run, from midnight to midnight.
+
+    slots: milliseconds since 1970
+    runs_before: number of the slots that the present definition has on that day; missing: there is no such job
+    capped: true if one of the numbers stops at the limit of 1440, although there are more slots
+    """
+
+    to: Instant
+    slots: list[int]
+    runs: Count
+    runs_before: NotRequired[Count]
+    capped: bool
+
+
+class Draft(TypedDict, total=False):
+    """The details that an editor needs about a draft."""
+
+    definition: dict[str, AnyJson]
+    toml: str
+    summary: str
+    diff: list[str]
+    revision: Number
+    revision_number: Count
+    taken: bool
+    day: Day
+
+
+class Change(Preview, Draft):
+    """The change of one job.
+
+    fields: in an update, the changed keys, each with [old value, new value]; null stands for a missing key
+    in_words: the job's schedule in words; only the first 200 new or changed jobs have `in_words`, `next` and `notes`
+    next: times of the next runs; a cron schedule uses its own time zone, other schedules use UTC
+    notes: probable mistakes in the job's definition, and how the runs of upstream jobs in different flows are paired
+    definition: the job as JSON, without default values; only a plan with ?draft=1 has this and the following fields
+    toml: the job as a jobs.toml
+    summary: the change in a few words
+    diff: the change as lines of TOML, as in a revision
+    revision: ETag of the job that the draft replaces; missing: there is no such job
+    revision_number: number of that revision
+    taken: true if another job has the draft's name
+    day: missing if the draft has no further slot, or its slots depend on the uid that it will get
+    """
+
+    job: Key
+    action: Literal["create", "update", "delete", "unchanged"]
+    fields: NotRequired[dict[str, tuple[Any, Any]]]
+
+
+class Plan(TypedDict):
+    """The changes that the file would make if it were applied."""
+
+    changes: list[Change]
+
+
+class Applied(TypedDict):
+    """The changes that were made.
+
+    changed: number of jobs that changed
+    """
+
+    changed: Count
+    changes: list[Change]
+
+
+class PruneQuery(Query):
+    """How a file is applied.
+
+    prune: also delete jobs that have the file's `owner`, but are not in the file
+    """
+
+    prune: bool = False
+
+
+def _zone(given: str) -> str:
+    if zone_named(given) is None:
+        raise ValueError(f"{given!r:.80}: must be a time zone like Europe/Berlin")
+    return given
+
+
+class PlanQuery(PruneQuery):
+    """How a file is planned.
+
+    prune: also delete jobs that have the file's `owner`, but are not in the file
+    draft: the file is the draft of one job in an editor, which needs more details
+    replaces: with `draft`: the job that is being edited; default: the draft is a new job
+    timezone: with `draft`: the time zone of `day`; default: that of the schedule
+    """
+
+    draft: bool = False
+    replaces: Annotated[str, Meta(examples=["hello"])] | None = None
+    timezone: Annotated[str, Meta(examples=["Europe/Berlin"]), parsed_by(_zone)] | None = None
+
+
+def _format(given: str) -> str:
+    if given not in ("json", "toml"):
+        raise ValueError(f"{given!r}: must be json or toml")
+    return given
+
+
+class ExportQuery(JobFilters):
+    """Which jobs are exported, and how.
+
+    format: format of the file; the Accept header can also select TOML
+    name: only this job
+    """
+
+    format: Annotated[Literal["json", "toml"], parsed_by(_format)] = "json"
+    name: Annotated[str, Meta(examples=["hello"])] | None = None
+
+
+_REPORT: Final = {"name": "nightly-report", "schedule": "0 2 * * *", "command": ["python3", "/srv/report.py"]}
+_FILE: Final = Content(
+    kinds={JSON: JobsFile, TOML: TEXT}, example={"version": 1, "owner": "ops/jobs.git", "jobs": [_REPORT]}
+)
+
+PLAN: Final = Endpoint[PlanQuery, Plan]("planJobs", "POST", "/v1/plan", Scope.READ, reads=Reads.ONCE, body=_FILE)
+APPLY: Final = Endpoint[PruneQuery, Applied]("applyJobs", "POST", "/v1/apply", Scope.JOBS, reads=Reads.ONCE, body=_FILE)
+EXPORT: Final = Endpoint[ExportQuery, NotJson](
+    "exportJobs",
+    "GET",
+    "/v1/export",
+    Scope.READ,
+    reads=Reads.ONCE,
+    responses={200: Content(kinds={JSON: ExportedJobs, TOML: TEXT})},
+    extra_errors=(404,),
+)

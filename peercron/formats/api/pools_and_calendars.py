@@ -1,0 +1,95 @@
+"""Pools limit how many attempts run at the same time. Calendars are named sets of days that jobs include or exclude."""
+
+from typing import Annotated, Final, TypedDict
+
+from msgspec import Meta
+
+from peercron.core.limits import CALENDAR_RULES_MAX, POOL_SIZE_MAX
+from peercron.core.model.tokens import Scope
+from peercron.core.schedule.calendars import WEEKDAYS
+from peercron.formats.api.endpoint import Endpoint, NoQuery, Reads
+from peercron.formats.api.field_types import DATE, MONTH_DAY, Count, JsonObject, must_be
+
+_Size = Annotated[int, Meta(ge=0, le=POOL_SIZE_MAX, description="0: nothing runs")]
+_Day = Annotated[str, Meta(pattern=rf"^({DATE}(\.\.{DATE})?|{MONTH_DAY}|{'|'.join(WEEKDAYS)})$")]
+_Days = Annotated[
+    list[_Day],
+    Meta(
+        min_length=1,
+        max_length=CALENDAR_RULES_MAX,
+        description="days such as 2026-12-25, 2026-12-24..2027-01-01 (a range), 12-25 (every year) or sat (every week)",
+    ),
+]
+
+
+def _is_size(given: object) -> bool:
+    return type(given) is int and 0 <= given <= POOL_SIZE_MAX
+
+
+def _is_list_of_texts(given: object) -> bool:
+    return isinstance(given, list) and all(isinstance(day, str) for day in given)
+
+
+class PoolBody(JsonObject):
+    """How many attempts of the pool's jobs may run at the same time."""
+
+    size: Annotated[_Size, must_be(f"a whole number from 0 (nothing runs) to {POOL_SIZE_MAX}", _is_size)]
+
+
+class Pool(TypedDict):
+    """A pool.
+
+    used: number of its live attempts
+    waiting: ids of the runs that wait for the pool, the next one first
+    """
+
+    name: str
+    size: _Size
+    used: Count
+    waiting: list[str]
+
+
+class PoolList(TypedDict):
+    """Pools in order of name."""
+
+    pools: list[Pool]
+
+
+class CalendarBody(JsonObject):
+    """The days of a calendar."""
+
+    days: Annotated[_Days, must_be('a list of days, such as ["2026-12-25", "12-31", "sat"]', _is_list_of_texts)]
+
+
+class Calendar(TypedDict):
+    """A named set of days."""
+
+    name: str
+    days: _Days
+
+
+class CalendarList(TypedDict):
+    """Calendars in order of name."""
+
+    calendars: list[Calendar]
+
+
+class RowDeleted(TypedDict):
+    """The name of the pool or calendar that was deleted."""
+
+    deleted: str
+
+
+_EXISTENCE: Final = ("If-Match", "If-None-Match")
+_POOL: Final = "/v1/pools/{name}"
+LIST_POOLS: Final = Endpoint[NoQuery, PoolList]("listPools", "GET", "/v1/pools", Scope.READ, reads=Reads.ONCE)
+GET_POOL: Final = Endpoint[NoQuery, Pool]("getPool", "GET", _POOL, Scope.READ, reads=Reads.ONCE)
+PUT_POOL: Final = Endpoint[PoolBody, Pool]("putPool", "PUT", _POOL, Scope.JOBS, headers=_EXISTENCE)
+DELETE_POOL: Final = Endpoint[NoQuery, RowDeleted]("deletePool", "DELETE", _POOL, Scope.JOBS)
+_CALENDAR: Final = "/v1/calendars/{name}"
+LIST_CALENDARS: Final = Endpoint[NoQuery, CalendarList](
+    "listCalendars", "GET", "/v1/calendars", Scope.READ, reads=Reads.ONCE
+)
+GET_CALENDAR: Final = Endpoint[NoQuery, Calendar]("getCalendar", "GET", _CALENDAR, Scope.READ, reads=Reads.ONCE)
+PUT_CALENDAR: Final = Endpoint[CalendarBody, Calendar]("putCalendar", "PUT", _CALENDAR, Scope.JOBS, headers=_EXISTENCE)
+DELETE_CALENDAR: Final = Endpoint[NoQuery, RowDeleted]("deleteCalendar", "DELETE", _CALENDAR, Scope.JOBS)

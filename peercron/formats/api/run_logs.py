@@ -1,0 +1,117 @@
+"""Run logs by line: parts of an attempt's output, and the matches of a text in all of it."""
+
+from typing import Annotated, Final, NotRequired, TypedDict
+
+from msgspec import Meta
+
+from peercron.core.model.tokens import Scope
+from peercron.formats.api.endpoint import Endpoint, Reads
+from peercron.formats.api.field_types import Count, Number, Query, parsed_by
+from peercron.formats.api.history import searched_text
+
+#: A request may ask for this many lines in each direction.
+LINES_MAX: Final = 1_000
+#: `LogMatches.parts` divides an output into this many parts.
+MAP_PARTS: Final = 200
+
+
+class LogLines(TypedDict):
+    """Consecutive lines of an output. A line feed ends a line, and the first line has number 1.
+
+    attempt: number of the attempt; 0: the run has none
+    first: number of the first of `lines`
+    lines: the lines as they were written, with escape sequences, without their line feeds
+    style: the escape sequences that set the colour with which the first of `lines` begins
+    total: number of lines of the output so far
+    bytes: size of the output so far
+    ended: true if the attempt is over; else the last line may grow, and more may follow
+    full: true if the output of a live attempt has reached its limit; its last part is added when the attempt ends
+    error_line: if the attempt has failed or timed out, the number of its last line that is not indented; else null
+    missing: why only the end of the output is known, or nothing of it; the numbers then count the known lines; empty:
+        the output is whole
+    """
+
+    attempt: Count
+    first: Number
+    lines: list[str]
+    style: str
+    total: Count
+    bytes: Count
+    ended: bool
+    full: bool
+    error_line: Number | None
+    missing: str
+
+
+class MatchingLine(TypedDict):
+    """A line that has the text.
+
+    count: number of matches in this line
+    text: the line as it is shown, or its part around the first match; only with ?excerpts=1
+    """
+
+    line: Number
+    count: Number
+    text: NotRequired[str]
+
+
+class LogMatches(TypedDict):
+    """The matches of a text in an output.
+
+    attempt: number of the attempt; 0: the run has none
+    count: number of matches in the whole output
+    before: number of matches before the first of `lines`
+    parts: if the output is divided into 200 parts with equally many lines, those that have a match; the first is 0
+    total: number of lines that were searched
+    missing: why only the end of the output was searched, or nothing of it; empty: the output is whole
+    """
+
+    attempt: Count
+    count: Count
+    before: Count
+    lines: list[MatchingLine]
+    parts: list[Count]
+    total: Count
+    missing: str
+
+
+class LinesQuery(Query):
+    """Which lines are read. If they are long, the response has fewer.
+
+    attempt: number of the attempt; 0: the newest
+    line: number of the line around which is read; 0: the error line, or else the last line
+    before: maximum number of lines before that line
+    limit: maximum number of lines from that line on
+    """
+
+    attempt: int = 0
+    line: int = 1
+    before: Annotated[int, Meta(le=LINES_MAX)] = 0
+    limit: Annotated[int, Meta(le=LINES_MAX)] = 100
+
+
+class MatchesQuery(Query):
+    """Which text is searched, and which matches are listed.
+
+    text: the text to find; it is no pattern, and case does not matter
+    attempt: number of the attempt; 0: the newest
+    line: number of the line around which matches are listed
+    limit: maximum number of listed lines before that line, and also from that line on
+    excerpts: also send the text of each listed line
+    """
+
+    text: Annotated[str, Meta(examples=["refused"]), parsed_by(searched_text)]
+    attempt: int = 0
+    line: int = 1
+    limit: Annotated[int, Meta(le=LINES_MAX)] = 100
+    excerpts: bool = False
+
+
+_LOG: Final = "/v1/runs/{id:[^:]+}/log"
+
+READ_LINES: Final = Endpoint[LinesQuery, LogLines](
+    "readRunLogLines", "GET", f"{_LOG}/lines", Scope.READ, reads=Reads.ONCE, extra_errors=(409,)
+)
+FIND_MATCHES: Final = Endpoint[MatchesQuery, LogMatches](
+    "findRunLogMatches", "GET", f"{_LOG}/matches", Scope.READ, reads=Reads.ONCE, extra_errors=(409,)
+)

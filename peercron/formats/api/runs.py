@@ -1,0 +1,382 @@
+"""Runs: the work for one slot of a job, its attempts, and its outcome."""
+
+from typing import Annotated, Any, Final, NotRequired, TypedDict, final
+
+from msgspec import Meta
+
+from peercron.core.model.policies import Mode
+from peercron.core.model.runs import AttemptState, RunState
+from peercron.core.model.tokens import Scope
+from peercron.formats.api.endpoint import ANYTHING, TEXT, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
+from peercron.formats.api.field_types import Count, Instant, JsonObject, Key, Number, Query, ValueOf, parsed_by
+from peercron.formats.api.parameters import After, Limit, OnlyJob
+from peercron.system.config.fields import nearest
+
+
+class AttemptView(TypedDict):
+    """An attempt: one try of a run on one node.
+
+    n: number of the attempt; the first is 1
+    token: fencing token, which grows with each new attempt, lock or delivery in the cluster; if a node started the
+        attempt without a leader (mode slice), the token is the time of the slot in milliseconds
+    reason: the reason for the attempt's outcome
+    reason_code: stable name of the reason, for programs; empty: it has none
+    note: a result that its node reported after the attempt had been counted as lost
+    why: why this node was chosen
+    why_code: stable name of the reason in `why`, for programs; empty: it has none
+    cpu_ms: CPU time of all its processes; null: not measured
+    peak_bytes: memory of its largest process; null: not measured
+    lost_after_ms: for how long it goes on after its node has lost the cluster; missing: not at all
+    disconnected: true if it is live, but its node has lost the cluster; else missing
+    moves_at: the earliest instant at which a disconnected attempt counts as lost; a change of leader postpones it
+    """
+
+    n: Number
+    node: str
+    token: Number
+    state: ValueOf[AttemptState]
+    assigned_at: Instant
+    started_at: Instant | None
+    finished_at: Instant | None
+    exit_code: int | None
+    reason: str
+    reason_code: str
+    note: str
+    why: str
+    why_code: str
+    cpu_ms: Count | None
+    peak_bytes: Count | None
+    lost_after_ms: NotRequired[Count]
+    disconnected: NotRequired[bool]
+    moves_at: NotRequired[Instant]
+
+
+class ShardView(TypedDict):
+    """A shard: the part of a run that one node does, if several nodes share the run.
+
+    n: number of the shard; the first is 0
+    reason_code: stable name of the reason, for programs; empty: it has none
+    attempt: its last attempt
+    error: the line of its output that tells most about its failure; missing: it has not failed, or no output is kept
+    """
+
+    id: str
+    n: Count
+    node: str
+    state: ValueOf[RunState]
+    reason: str
+    reason_code: str
+    attempt: AttemptView | None
+    error: NotRequired[str]
+
+
+class ShardFailures(TypedDict):
+    """Shards that have failed in the same way.
+
+    error: the last line of their output that is not indented, with <node> for the name of each shard's own node; empty:
+        they had no output, or it is not kept
+    nodes: the first of their nodes
+    node_count: number of all their nodes
+    example: id of the first of these shards
+    """
+
+    state: ValueOf[RunState]
+    reason: str
+    error: str
+    count: Count
+    nodes: list[str]
+    node_count: Count
+    example: str
+
+
+class NodesWithReason(TypedDict):
+    """Nodes to which the same reason applies.
+
+    nodes: the first of them
+    """
+
+    reason: str
+    count: Count
+    nodes: list[str]
+
+
+class ShardSummary(TypedDict):
+    """All shards of a run, counted.
+
+    states: state -> number of shards; states without a shard are missing
+    attempts: number of attempts of all shards
+    disconnected: number of shards with a disconnected attempt
+    failures_allowed: how many shards may fail; null: the job has no `max_failures`, or the run has ended
+    failures: the shards that failed, timed out or were lost; only the 10 largest groups
+    left_out: number of nodes that should have had a shard and got none
+    left_out_reasons: these nodes; only the 10 largest groups
+    """
+
+    total: Count
+    states: dict[str, Count]
+    attempts: Count
+    disconnected: Count
+    failures_allowed: Count | None
+    failures: list[ShardFailures]
+    left_out: Count
+    left_out_reasons: list[NodesWithReason]
+
+
+class ShardList(TypedDict):
+    """Shards of a run, in the order of their numbers.
+
+    next: to get the next page, send this text as `after`; left out on the last page
+    """
+
+    shards: list[ShardView]
+    next: NotRequired[str]
+
+
+class AbsentNode(TypedDict):
+    """A node that should have had a shard of a run, and why it got none."""
+
+    node: str
+    reason: str
+
+
+class PayloadView(TypedDict):
+    """The body of the webhook call that started a run.
+
+    bytes: its size
+    kept: false if it was dropped to make room for newer payloads
+    left_out: fields of the body that did not become params, for example because their values are too long
+    type: its media type
+    event: name of the event; empty: the sender has not named it
+    event_id: the sender's id of the event
+    """
+
+    bytes: Count
+    kept: bool
+    left_out: NotRequired[list[str]]
+    type: NotRequired[str]
+    event: NotRequired[str]
+    event_id: NotRequired[str]
+
+
+class RunView(TypedDict):
+    """A run: the work for one slot of a job.
+
+    id: job-uid/slot; if no schedule started the run, a name like m17 replaces the slot in the id
+    slot: planned start, in milliseconds since 1970; if a request or an event started the run, the time of that request
+        or event; if the run repeats or follows an earlier run, the slot of the earlier run
+    manual: true if somebody asked for this run; false if a schedule, an event or an earlier run started it
+    params: values that this run was given
+    reason: why the run is waiting, or the reason for its outcome; also names a disconnected attempt that holds it up
+    reason_code: stable name of the reason, for programs; empty: it has none
+    cause: the event that started it, or the run that it repeats; else empty
+    not_before: the next attempt does not start before this instant
+    mode: how the nodes share the run; null: the job was deleted, or only the history has the run
+    output_tail: the end of the last attempt's output
+    queue: the queue of the item that this run processes or waits for
+    parent: the run that this is a shard of
+    shards: one for each node that shares the run; of more than 64, only the 64 that most need attention, such as failed
+        ones; GET /v1/runs/{id}/shards lists all
+    shard_summary: counts of all shards, and their failures by error line
+    started_at: for a run with shards, when the first one started; null: none has
+    absent: the first 64 nodes that should have had a shard and got none; missing: there is none
+    asked: in mode contend: nodes that have not answered yet whether they can take the run
+    barrier_opened_at: for a job with `sync`, when the ready shards were allowed to start; null while they wait
+    flow: id of the flow that it belongs to; empty: none
+    revision_number: number of the job's revision with which the run began; missing: not known, or it has not begun
+    """
+
+    id: str
+    job: Key
+    slot: int
+    scheduled_for: Instant
+    manual: bool
+    state: ValueOf[RunState]
+    params: dict[str, str]
+    reason: str
+    reason_code: str
+    cause: str
+    cancel_requested: bool
+    created_at: Instant
+    not_before: Instant | None
+    finished_at: Instant | None
+    checkpoint_bytes: Count
+    mode: ValueOf[Mode] | None
+    attempts: list[AttemptView]
+    output_tail: str
+    flow: str
+    queue: NotRequired[Key]
+    item: NotRequired[Number | None]
+    payload: NotRequired[PayloadView]
+    parent: NotRequired[str]
+    shard: NotRequired[Count]
+    shards: NotRequired[list[ShardView]]
+    shard_summary: NotRequired[ShardSummary]
+    started_at: NotRequired[Instant | None]
+    absent: NotRequired[list[AbsentNode]]
+    asked: NotRequired[list[str]]
+    barrier_opened_at: NotRequired[Instant | None]
+    revision_number: NotRequired[Count]
+
+
+@final
+class RunId(TypedDict):
+    """The id of a run that the cluster no longer keeps."""
+
+    id: str
+
+
+class RunList(TypedDict):
+    """Runs, the newest first.
+
+    next: to get the next page, send this text as `after`; left out on the last page
+    """
+
+    runs: list[RunView]
+    next: NotRequired[str]
+
+
+class RunRetryBody(JsonObject):
+    """How a run is repeated.
+
+    alone: if true, repeat only this run, and not the later steps of its flow
+    failed: if true, repeat only the shards of a parallel run that did not succeed
+    """
+
+    alone: bool = False
+    failed: bool = False
+
+
+class CheckpointBody(JsonObject):
+    """A checkpoint of an attempt.
+
+    token: fencing token of the attempt
+    data: any JSON; the next attempt gets it as ctx.last_checkpoint
+    """
+
+    token: int
+    data: Any
+
+
+class CheckpointTaken(TypedDict):
+    """A checkpoint that was saved.
+
+    run: id of the run or shard whose attempt saved the checkpoint
+    """
+
+    run: str
+    token: Number
+
+
+class OutputKept(TypedDict):
+    """The copy of a run's output that this node has stored, in case the run's node is lost.
+
+    bytes: size of the copy, which is compressed
+    """
+
+    bytes: Count
+
+
+class RunsQuery(Query):
+    """Which runs are listed.
+
+    state: only runs in this state
+    limit: maximum number of runs
+    """
+
+    job: OnlyJob | None = None
+    state: RunState | None = None
+    after: After | None = None
+    limit: Limit = 100
+
+
+def states_of(given: str) -> frozenset[RunState]:
+    """Return the states in a text like "failed,missed". Raises ValueError if one of them is unknown."""
+    names = [name.strip() for name in given.split(",") if name.strip()]
+    states = [state.value for state in RunState]
+    for name in names:
+        if name not in states:
+            raise ValueError(f"{name!r:.80}: must be one of {', '.join(states)}{nearest(name, states)}")
+    return frozenset(map(RunState, names))
+
+
+def _states(given: str) -> str:
+    states_of(given)
+    return given
+
+
+States = Annotated[
+    str,
+    Meta(description=f"only these states, separated by commas: {', '.join(RunState)}", examples=["failed,missed"]),
+    parsed_by(_states),
+]
+
+
+class ShardsQuery(Query):
+    """Which shards are listed.
+
+    node: only the shards of this member or worker
+    """
+
+    state: States = ""
+    node: Annotated[str, Meta(examples=["n1"])] = ""
+    after: After | None = None
+    limit: Limit = 100
+
+
+class LogQuery(Query):
+    """Which part of a run's output is read.
+
+    follow: continue until the attempt ends
+    attempt: number of the attempt; 0: the newest
+    offset: number of bytes to skip
+    """
+
+    offset: int = 0
+    follow: bool = False
+    attempt: int = 0
+
+
+#: The response to a request that starts a run. It is a RunId if the cluster no longer keeps the run, for example after
+#: the client has repeated an old request.
+StartedRun = RunView | RunId
+_RUN: Final = "/v1/runs/{id:[^:]+}"
+#: Old runs are looked up in the node's history. This is the HTTP status if the history cannot be read.
+_UNREADABLE: Final = (409,)
+
+LIST: Final = Endpoint[RunsQuery, RunList]("listRuns", "GET", "/v1/runs", Scope.READ, reads=Reads.BLOCKING)
+GET: Final = Endpoint[NoQuery, RunView](
+    "getRun", "GET", _RUN, Scope.READ, reads=Reads.BLOCKING, extra_errors=_UNREADABLE
+)
+LIST_SHARDS: Final = Endpoint[ShardsQuery, ShardList](
+    "listShards", "GET", f"{_RUN}/shards", Scope.READ, reads=Reads.ONCE
+)
+READ_LOG: Final = Endpoint[LogQuery, NotJson](
+    "readRunLog",
+    "GET",
+    f"{_RUN}/log",
+    Scope.READ,
+    reads=Reads.ONCE,
+    responses={200: Content(kinds={"text/plain": TEXT}, headers=("Peercron-Log",))},
+    extra_errors=_UNREADABLE,
+)
+KEEP_OUTPUT: Final = Endpoint[NoQuery, OutputKept](
+    "keepOutput",
+    "PUT",
+    "/v1/outputs/{name}",
+    Scope.ADMIN,
+    body=Content(kinds={"application/gzip": ANYTHING}),
+    extra_errors=(413,),
+)
+READ_PAYLOAD: Final = Endpoint[NoQuery, NotJson](
+    "readRunPayload",
+    "GET",
+    f"{_RUN}/payload",
+    Scope.READ,
+    reads=Reads.ONCE,
+    responses={200: Content(kinds={"application/octet-stream": ANYTHING})},
+)
+CANCEL: Final = Endpoint[NoFields, RunView]("cancelRun", "POST", f"{_RUN}:cancel", Scope.RUN, status=202)
+RETRY: Final = Endpoint[RunRetryBody, RunView]("retryRun", "POST", f"{_RUN}:retry", Scope.RUN, status=202)
+SAVE_CHECKPOINT: Final = Endpoint[NoQuery, CheckpointTaken](
+    "saveCheckpoint", "POST", f"{_RUN}:checkpoint", None, body=Content(CheckpointBody), of_run=True
+)

@@ -1,0 +1,14 @@
+"""The connection between a worker and its voter."""
+
+from typing import Final
+
+from peercron.formats.api.endpoint import Content, Endpoint, NoQuery, NotJson
+
+CONNECT: Final = Endpoint[NoQuery, NotJson](
+    "connectWorker",
+    "GET",
+    "/v1/workers:connect",
+    None,
+    responses={101: Content(description="The connection is a WebSocket now")},
+    extra_errors=(429,),
+)

@@ -1,0 +1,146 @@
+"""Reads and writes the text of jobs.toml. `parse` interprets the keys."""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import date, time
+from pathlib import Path
+from typing import Any
+
+from peercron.errors import ConfigError, Problem
+from peercron.system.text.decoding import TextError, decode_text, with_newlines
+from peercron.system.text.toml_errors import cure
+
+#: Maximum size of a job file, far larger than any real one. The limit keeps a wrong path, such as /dev/zero, from
+#: filling the memory.
+FILE_BYTES_MAX = 64 * 1024 * 1024
+_JSON = re.compile(r"\s*(\{|\[\s*\{)")
+_BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
+_ESCAPES = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "\t": "\\t"}
+
+
+@dataclass(frozen=True, slots=True)
+class JobsFile:
+    """A job file: a name for error messages, its text with all line ends converted to LF, and its parsed content."""
+
+    name: str
+    text: str
+    document: dict[str, Any]
+
+
+def open_jobs_file(path: str) -> JobsFile:
+    """Read a TOML or JSON file, or standard input for "-".
+
+    Raises ConfigError if the file cannot be read, or has neither valid TOML nor valid JSON.
+    """
+    name = "standard input" if path == "-" else path
+    try:
+        data = sys.stdin.buffer.read(FILE_BYTES_MAX + 1) if path == "-" else _read_bytes(Path(path))
+        if len(data) > FILE_BYTES_MAX:
+            raise ConfigError([Problem(name, f"must have at most {FILE_BYTES_MAX} bytes")])
+        text = with_newlines(decode_text(data))
+        return JobsFile(name, text, parse_jobs(text))
+    except OSError as error:
+        raise ConfigError([Problem(name, f"cannot be read: {error.strerror}")]) from None
+    except TextError as error:
+        raise ConfigError([Problem(name, str(error))]) from None
+    except (ValueError, RecursionError) as error:
+        raise ConfigError([Problem(name, f"is not valid TOML or JSON: {error}")]) from None
+
+
+def _read_bytes(path: Path) -> bytes:
+    with path.open("rb") as file:
+        return file.read(FILE_BYTES_MAX + 1)
+
+
+def parse_jobs(text: str) -> dict[str, Any]:
+    """Parse JSON if the text starts with a brace or is a list of objects, otherwise TOML.
+
+    Raises ValueError if the text is invalid. For common mistakes in TOML, the message says how to correct them.
+    """
+    text = with_newlines(text)
+    if _JSON.match(text):
+        document = json.loads(text, object_pairs_hook=_unique)
+        return document if isinstance(document, dict) else {"jobs": document}
+    import tomllib
+
+    try:
+        return {key: _without_dates(value) for key, value in tomllib.loads(text).items()}
+    except tomllib.TOMLDecodeError as error:
+        raise ValueError(f"{error}{cure(text, str(error), or_json=True)}") from None
+
+
+def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Build the dict of a JSON object. Raises ValueError for a duplicate key, because one value would be lost."""
+    found = dict(pairs)
+    if len(found) < len(pairs):
+        keys = [key for key, _ in pairs]
+        repeated = next(key for key in keys if keys.count(key) > 1)
+        raise ValueError(f"an object has the key {repeated!r} twice{_name_hint(found)}")
+    return found
+
+
+def _name_hint(found: Mapping[str, Any]) -> str:
+    return f" (the one with the name {found['name']!r})" if isinstance(found.get("name"), str) else ""
+
+
+def _without_dates(value: Any) -> Any:
+    """Convert dates and times to text, because JSON has no such types."""
+    match value:
+        case dict():
+            return {key: _without_dates(each) for key, each in value.items()}
+        case list():
+            return [_without_dates(each) for each in value]
+        case date() | time():  # datetime is a subclass of date
+            return value.isoformat()
+        case _:
+            return value
+
+
+def to_toml(document: Mapping[str, Any]) -> str:
+    """Return a jobs document as TOML: first all keys except `jobs`, then each job. Tables in a job are written inline.
+
+    >>> print(to_toml({"version": 1, "jobs": [{"name": "a", "http": {"url": "http://x/"}}]}))
+    version = 1
+    <BLANKLINE>
+    [[jobs]]
+    name = "a"
+    http = {url = "http://x/"}
+    <BLANKLINE>
+    """
+    lines = [f"{key_to_toml(key)} = {value_to_toml(value)}" for key, value in document.items() if key != "jobs"]
+    for job in document.get("jobs", ()):
+        lines += ["", "[[jobs]]", *(f"{key_to_toml(key)} = {value_to_toml(value)}" for key, value in job.items())]
+    return "\n".join(lines) + "\n"
+
+
+def key_to_toml(key: str) -> str:
+    """Return a key as TOML, in quotes if it needs them."""
+    return key if _BARE_KEY.fullmatch(key) else _string(key)
+
+
+def value_to_toml(value: Any) -> str:
+    """Return the value of a key as TOML, in one line."""
+    match value:
+        case bool():
+            return "true" if value else "false"
+        case str():
+            return _string(value)
+        case Mapping():
+            return "{" + ", ".join(f"{key_to_toml(key)} = {value_to_toml(each)}" for key, each in value.items()) + "}"
+        case list() | tuple():
+            return "[" + ", ".join(value_to_toml(each) for each in value) + "]"
+        case _:
+            return str(value)
+
+
+def _string(text: str) -> str:
+    return '"' + "".join(_ESCAPES.get(c) or (c if c.isprintable() else _unicode(c)) for c in text) + '"'
+
+
+def _unicode(character: str) -> str:
+    return f"\\U{ord(character):08x}"

@@ -1,0 +1,271 @@
+"""Reads jobs as people write them, and reports all problems of a document at once."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Generator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+from unicodedata import normalize
+
+from peercron.core import limits
+from peercron.core.model.jobs import Definition
+from peercron.core.model.policies import Guarantee, Mode
+from peercron.core.names import is_valid_job_name, is_valid_name
+from peercron.core.reasons import words
+from peercron.core.validation.jobs import flaw
+from peercron.errors import ConfigError, Problem
+from peercron.formats.jobspec.health_checks import read_checks
+from peercron.formats.jobspec.modes import read_mode
+from peercron.formats.jobspec.policies import read_policies
+from peercron.formats.jobspec.problems import AddProblem, duration_ms
+from peercron.formats.jobspec.schema import (
+    DEFAULT_KEYS,
+    DEFAULTS_OF_MODE,
+    DOCUMENT_KEYS,
+    JOB_KEYS,
+    KEYS_OF_TASKS,
+    STORED_KEYS,
+    JobTable,
+    convert,
+    join_path,
+    unknown_keys,
+)
+from peercron.formats.jobspec.spellings import respelled
+from peercron.formats.jobspec.task_kinds import read_task
+from peercron.formats.jobspec.triggers import DATE_KEYS, EVERY_PREFIX, TIME_KEYS, read_trigger
+
+VERSION = 1
+#: Characters that people write between the words of a name, and that names cannot contain.
+_NOT_IN_NAMES = re.compile(r"[\s:/,;|&+]+")
+
+
+@dataclass(frozen=True, slots=True)
+class JobSpec:
+    """A parsed job: its definition, and the value of its key `paused`.
+
+    If `paused` is None, storing the job neither pauses nor resumes it.
+    """
+
+    definition: Definition
+    paused: bool | None = None
+
+    @property
+    def key(self) -> str:
+        return self.definition.key
+
+
+@dataclass(frozen=True, slots=True)
+class JobsDocument:
+    """The content of a jobs.toml."""
+
+    specs: tuple[JobSpec, ...] = ()
+    owner: str = ""
+
+    @property
+    def definitions(self) -> tuple[Definition, ...]:
+        return tuple(spec.definition for spec in self.specs)
+
+
+@dataclass(slots=True)
+class _Problems:
+    """Collects the problems of the table at `path`."""
+
+    path: str
+    found: list[Problem] = field(default_factory=list)
+
+    def __call__(self, key: str, message: str) -> None:
+        self.found.append(Problem(join_path(self.path, key), message))
+
+
+def read_document(document: object) -> JobsDocument:
+    """Read the content of a jobs.toml. Raises ConfigError with every problem of every job."""
+    steps = document_steps(document)
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            found: JobsDocument = end.value
+            return found
+
+
+def document_steps(document: object) -> Generator[None, None, JobsDocument]:
+    """Do the same as `read_document`, but yield before each job.
+
+    This lets an event loop do other work between two jobs. Parsing in a thread instead would compete with the event
+    loop for the GIL.
+    """
+    problems = _Problems("", _unknown_keys_of_document(document))
+    if not isinstance(document, dict):
+        raise ConfigError(
+            [Problem("", "must be a table with the keys of a jobs.toml: version, owner, defaults and jobs")]
+        )
+    owner = _read_head(document, problems)
+    defaults = _read_defaults(document.get("defaults", {}), problems)
+    specs = yield from _read_jobs(_list_of_jobs(document.get("jobs", [])), owner, defaults, problems)
+    if problems.found:
+        raise ConfigError(problems.found)
+    return JobsDocument(specs, owner)
+
+
+def read_job(table: object, *, path: str = "", owner: str = "") -> JobSpec:
+    """Read one job from a table of [[jobs]] or from a JSON body, which has the same keys.
+
+    Raises ConfigError with every problem. `path` is where the table is in its document.
+    """
+    if not isinstance(table, dict):
+        raise ConfigError([Problem(path, "must be a table")])
+    problems = _Problems(path)
+    job, problems.found = convert(table, JobTable, path)
+    if job is None:
+        raise ConfigError(problems.found)
+    definition = _definition(job, owner, problems)
+    if not problems.found and (problem := words(flaw(definition))):
+        # `flaw` returns why the cluster would refuse the definition, in the form "key: message".
+        key, _, message = problem.partition(": ")
+        problems(key, message)
+    if problems.found:
+        raise ConfigError(problems.found)
+    return JobSpec(definition, job.paused)
+
+
+def _unknown_keys_of_document(document: object) -> list[Problem]:
+    """Return a problem for each unknown key. If the key is allowed elsewhere in the file, the message says where."""
+    places = {**dict.fromkeys(JOB_KEYS, "a job: write it below [[jobs]]"), **dict.fromkeys(DEFAULT_KEYS, "[defaults]")}
+    return [
+        Problem(problem.path, f"belongs to {places[problem.path]}") if problem.path in places else problem
+        for problem in unknown_keys(document, "", DOCUMENT_KEYS)
+    ]
+
+
+def _read_head(document: Mapping[str, object], add_problem: AddProblem) -> str:
+    """Check the version and return the owner."""
+    version, owner = document.get("version", VERSION), document.get("owner", "")
+    if version not in (VERSION, str(VERSION)) or isinstance(version, bool):
+        add_problem("version", f"must be {VERSION}; got {version!r}")
+    if not isinstance(owner, str) or len(owner) > limits.NAME_LENGTH_MAX:
+        add_problem("owner", f"must be text of at most {limits.NAME_LENGTH_MAX} characters")
+        return ""
+    return owner
+
+
+def _list_of_jobs(jobs: object) -> object:
+    """Convert jobs that are written as [jobs.NAME] or as one [jobs] to a list. Return any other value unchanged."""
+    if not isinstance(jobs, dict) or not jobs:
+        return jobs
+    if isinstance(jobs.get("name"), str):
+        return [jobs]
+    return [{"name": name} | table for name, table in jobs.items()] if _has_only_tables(jobs) else jobs
+
+
+def _has_only_tables(jobs: Mapping[str, object]) -> bool:
+    return all(isinstance(table, dict) for table in jobs.values())
+
+
+def _read_jobs(
+    jobs: object, owner: str, defaults: Mapping[str, object], problems: _Problems
+) -> Generator[None, None, tuple[JobSpec, ...]]:
+    if not isinstance(jobs, list | tuple):
+        problems("jobs", "must be a list of tables, each starting with [[jobs]]")
+        return ()
+    specs: dict[str, JobSpec] = {}
+    for n, table in enumerate(jobs):
+        yield
+        path = f"jobs[{n}]"
+        try:
+            spec = read_job(_with_defaults(table, defaults), path=path, owner=owner)
+        except ConfigError as error:
+            problems.found += error.problems
+            continue
+        if spec.key in specs:
+            problems(f"{path}.name", f"must be unique; there are two jobs {spec.key}")
+        specs[spec.key] = spec
+    return tuple(specs.values())
+
+
+def _definition(table: JobTable, owner: str, add_problem: AddProblem) -> Definition:
+    # Unicode can write ä as one character or as two. Both must give the same name.
+    name = normalize("NFC", table.name.strip())
+    for key, text, is_valid in (
+        ("name", name, is_valid_job_name),
+        ("namespace", table.namespace, is_valid_name),
+    ):
+        if not is_valid(text):
+            form = f"1 to {limits.NAME_LENGTH_MAX} letters, digits, dots, dashes and underscores"
+            instead = _NOT_IN_NAMES.sub("-", text).strip("-.")
+            hint = f"; write {instead}" if is_valid(instead) else ""
+            add_problem(key, f"must be {form}, and must not start with a dot or a dash{hint}")
+    return Definition(
+        name=name,
+        namespace=table.namespace,
+        owner=table.owner if table.owner is not None else owner,
+        trigger=read_trigger(table, add_problem),
+        task=read_task(table, add_problem),
+        overlap=table.overlap,
+        guarantee=table.guarantee,
+        **_stored_values(table, add_problem),
+        on_disconnect=table.on_disconnect,
+        checks=read_checks(table.checks, add_problem),
+        description=(table.description or "").strip(),
+        tags=tuple(dict.fromkeys(table.tags)),
+        **read_mode(table, add_problem),
+        **read_policies(table, add_problem),
+    )
+
+
+def _stored_values(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
+    """Return the fields of the definition for the keys that are declared with `stored_as`."""
+    return {
+        field: duration_ms(key, value, add_problem) if JOB_KEYS[key].duration else value
+        for field, key in STORED_KEYS.items()
+        if (value := getattr(table, key)) is not None
+    }
+
+
+# Functions for the table [defaults].
+
+
+def _read_defaults(defaults: object, problems: _Problems) -> dict[str, object]:
+    """Return the table [defaults], or an empty one if it has problems."""
+    found = unknown_keys(defaults, "defaults", DEFAULT_KEYS)
+    if not found and isinstance(defaults, dict):
+        # Check the values here, once. Otherwise each job would report the same problem.
+        job = {"name": "x", "schedule": "0 0 * * *", "shell": "x"} | _mode_that_allows(defaults) | defaults
+        try:
+            read_job(job, path="defaults")
+        except ConfigError as error:
+            found += error.problems
+    problems.found += found
+    return dict(defaults) if isinstance(defaults, dict) and not found else {}
+
+
+def _mode_that_allows(defaults: Mapping[str, object]) -> dict[str, object]:
+    """The defaults are checked by applying them to a dummy job. Return the `mode` or `queue` that this job needs."""
+    if defaults.get("mode") == Mode.QUEUE.value:
+        return {"queue": "x"}
+    modes = [mode for key, mode in DEFAULTS_OF_MODE.items() if key in defaults]
+    return {"mode": modes[0].value} if modes else {}
+
+
+def _with_defaults(table: object, defaults: Mapping[str, object]) -> object:
+    """Return the table of a job, completed with the defaults that are allowed for this kind of job."""
+    if not isinstance(table, dict):
+        return table
+    schedule = table.get("schedule", EVERY_PREFIX)
+    skipped = {"dst"} if isinstance(schedule, str) and schedule.lower().startswith(EVERY_PREFIX) else set()
+    skipped |= {"timezone", "jitter", "calendar"} if not set(TIME_KEYS) & table.keys() else set()
+    skipped |= set(DATE_KEYS) if not {"schedule", "every"} & table.keys() else set()
+    guarantee, mode = table.get("guarantee"), table.get("mode", defaults.get("mode"))
+    skipped |= {"retry"} if guarantee and respelled("guarantee", guarantee, Guarantee) == "at_most_once" else set()
+    mode = respelled("mode", mode, Mode) if mode else Mode.SINGLE
+    # `flow` is a setting for the first job of a flow, so a job with `after` does not get it from [defaults].
+    skipped |= {"flow"} if "after" in table else set()
+    skipped |= {key for key, needed in DEFAULTS_OF_MODE.items() if mode != needed}
+    skipped |= {key for key, tasks in KEYS_OF_TASKS.items() if not set(tasks) & table.keys()}
+    # An empty time zone counts as a missing one, so the default applies.
+    own = {key: value for key, value in table.items() if (key, value) != ("timezone", "")}
+    merged = {key: value for key, value in defaults.items() if key not in skipped} | own
+    for key in ("env", "params"):
+        if isinstance(value := table.get(key), dict) and isinstance(common := defaults.get(key), dict):
+            merged[key] = common | value
+    return merged

@@ -1,0 +1,228 @@
+"""Retries, dependencies, concurrency and other policies: when a job may start, and what follows a failure."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+from unicodedata import normalize
+
+from peercron.core import limits
+from peercron.core.model.alerts import PingSignal
+from peercron.core.model.jobs import Definition
+from peercron.core.model.params import Params
+from peercron.core.model.policies import Concurrency, Expect, FlowPolicy, Keep, Misfire, Notify, Retry
+from peercron.errors import ConfigError
+from peercron.formats.jobspec.built_in_defaults import DEFAULTS
+from peercron.formats.jobspec.exit_codes import read_exit_codes, render_exit_codes
+from peercron.formats.jobspec.params import read_params
+from peercron.formats.jobspec.problems import AddProblem, duration_ms
+from peercron.formats.jobspec.references import parse_reference, render_reference
+from peercron.formats.jobspec.schema import JobTable, KeepTable, RetryTable
+from peercron.formats.jobspec.triggers import TIME_KEYS
+from peercron.units import format_duration, format_size, parse_size
+
+EXPECTATIONS: Final = ("start", "end", "success")
+_DAY_MS: Final = 86_400_000
+
+
+def read_policies(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
+    """Return the fields of the definition that describe policies."""
+    if table.require is not None and not table.after:
+        add_problem("require", "allowed only with after = …")
+    return {
+        "misfire": _misfire(table, add_problem),
+        "retry": _retry(table.retry, add_problem),
+        "jitter_ms": _jitter_ms(table, add_problem),
+        "after": tuple(normalize("NFC", name if "/" in name else f"{table.namespace}/{name}") for name in table.after),
+        "require": table.require or DEFAULTS.require,
+        "flow": FlowPolicy(table.flow.overlap, duration_ms("flow.within", table.flow.within, add_problem)),
+        "notify": Notify(
+            table.notify.to, table.notify.after, duration_ms("notify.remind", table.notify.remind, add_problem)
+        ),
+        "expect": Expect(
+            **{
+                f"{key}_ms": duration_ms(
+                    f"expect.{key}", getattr(table.expect, key), add_problem, max_ms=limits.EXPECT_MS_MAX
+                )
+                for key in EXPECTATIONS
+            }
+        ),
+        **_ping(table, add_problem),
+        "keep": _keep(table.keep, add_problem),
+        "mailto": table.mailto or "",
+        "mailfrom": table.mailfrom or "",
+        "concurrency": Concurrency(table.concurrency.per_node or int(bool(table.queue)), table.concurrency.per_job),
+        "pool": table.pool or "",
+        "lock": _lock(table.lock or ""),
+        "queue": _queue(table),
+        "include": table.calendar.include,
+        "exclude": table.calendar.exclude,
+        "move": table.calendar.move,
+        "exit_codes": read_exit_codes(table.exit_codes, add_problem),
+        "params": _params(table.params or {}, add_problem),
+    }
+
+
+def render_policies(definition: Definition) -> dict[str, Any]:
+    """Return the keys of jobs.toml that describe policies. Keys with their default value are left out."""
+    table: dict[str, Any] = {}
+    if misfire := _render_misfire(definition.misfire):
+        table["misfire"] = misfire
+    if definition.after:
+        table["after"] = [key.removeprefix(f"{definition.namespace}/") for key in definition.after]
+    if definition.require is not DEFAULTS.require:
+        table["require"] = definition.require.value
+    if flow := _render_flow(definition.flow):
+        table["flow"] = flow
+    if notify := _render_notify(definition.notify):
+        table["notify"] = notify
+    if expect := {key: ms for key in EXPECTATIONS if (ms := getattr(definition.expect, f"{key}_ms"))}:
+        table["expect"] = {key: format_duration(ms) for key, ms in expect.items()}
+    table |= {key: text for key in ("ping", "mailto", "mailfrom") if (text := getattr(definition, key))}
+    table |= {"ping": render_reference(definition.ping_reference)} if definition.ping_reference else {}
+    table |= {"ping_also": list(map(str, definition.ping_also))} if definition.ping_also else {}
+    if keep := _render_keep(definition.keep):
+        table["keep"] = keep
+    maxima = {key: most for key in ("per_node", "per_job") if (most := getattr(definition.concurrency, key))}
+    table |= {"concurrency": maxima} if maxima else {}
+    table |= _render_calendars(definition) | render_exit_codes(definition.exit_codes)
+    table |= {"pool": definition.pool} if definition.pool else {}
+    table |= {"lock": definition.lock} if definition.lock else {}
+    if definition.queue:
+        table["queue"] = definition.queue.removeprefix(f"{definition.namespace}/")
+    if definition.params:
+        table["params"] = dict(definition.params)
+    if definition.jitter_ms:
+        table["jitter"] = format_duration(definition.jitter_ms)
+    if definition.retry != DEFAULTS.retry:
+        table["retry"] = _render_retry(definition.retry)
+    return table
+
+
+def _render_calendars(definition: Definition) -> dict[str, Any]:
+    table: dict[str, Any] = {key: list(names) for key in ("include", "exclude") if (names := getattr(definition, key))}
+    table |= {"move": definition.move.value} if definition.move is not None else {}
+    return {"calendar": table} if table else {}
+
+
+def _queue(table: JobTable) -> str:
+    """Return the key of the queue. A name without a namespace belongs to the namespace of the job."""
+    if table.queue is None:
+        return ""
+    return table.queue if "/" in table.queue else f"{table.namespace}/{table.queue}"
+
+
+def _lock(name: str) -> str:
+    """Return the key of the lock. A name without a namespace belongs to "default", as on the command line."""
+    return name if "/" in name or not name else f"default/{name}"
+
+
+def _params(given: dict[str, object], add_problem: AddProblem) -> Params:
+    try:
+        return read_params(given)
+    except ConfigError as error:
+        for problem in error.problems:
+            add_problem(problem.path, problem.message)
+        return ()
+
+
+def _jitter_ms(table: JobTable, add_problem: AddProblem) -> int:
+    if table.jitter is None:
+        return 0
+    if all(getattr(table, key) is None for key in TIME_KEYS):
+        add_problem("jitter", "allowed only with schedule, every or at")
+    return duration_ms("jitter", table.jitter, add_problem, max_ms=limits.JITTER_MS_MAX)
+
+
+def _misfire(table: JobTable, add_problem: AddProblem) -> Misfire:
+    window_ms = duration_ms("misfire.window", table.misfire.window, add_problem)
+    slots_max = Misfire().max if table.misfire.max is None else table.misfire.max
+    if not 1 <= slots_max <= limits.MISFIRE_REPLAY_MAX:
+        add_problem("misfire.max", f"must be from 1 to {limits.MISFIRE_REPLAY_MAX}; got {slots_max}")
+    return Misfire(table.misfire.policy, window_ms, slots_max)
+
+
+def _render_misfire(misfire: Misfire) -> dict[str, Any]:
+    table: dict[str, Any] = {}
+    if misfire.policy != DEFAULTS.misfire.policy:
+        table["policy"] = str(misfire.policy)
+    if misfire.window_ms != DEFAULTS.misfire.window_ms:
+        table["window"] = format_duration(misfire.window_ms)
+    if misfire.max != DEFAULTS.misfire.max:
+        table["max"] = misfire.max
+    return table
+
+
+def _render_flow(flow: FlowPolicy) -> dict[str, Any]:
+    table: dict[str, Any] = {"overlap": flow.overlap.value} if flow.overlap is not None else {}
+    return table | ({"within": format_duration(flow.within_ms)} if flow.within_ms else {})
+
+
+def _ping(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
+    if table.ping and table.ping_reference is not None:
+        add_problem("ping_reference", "must not stand beside `ping`; remove one of them")
+    given = table.ping if table.ping_reference is None else table.ping_reference
+    reference = parse_reference("ping", given, add_problem) if isinstance(given, dict) else None
+    # Without a URL, `ping_also` has no effect, so that [defaults] can set it for all jobs that have one.
+    also = tuple([signal for signal in PingSignal if given and signal in table.ping_also])
+    return {"ping": given if isinstance(given, str) else "", "ping_reference": reference, "ping_also": also}
+
+
+def _render_notify(notify: Notify) -> dict[str, Any]:
+    table: dict[str, Any] = {"to": list(notify.to)} if notify.to else {}
+    table |= {"after": notify.after} if notify.after != DEFAULTS.notify.after else {}
+    return table | ({"remind": format_duration(notify.remind_ms)} if notify.remind_ms else {})
+
+
+def _keep(given: KeepTable, add_problem: AddProblem) -> Keep:
+    def read_ms(key: str, text: str | None) -> int:
+        if text is None:
+            return 0
+        return duration_ms(key, text, add_problem, min_ms=limits.KEEP_MS_MIN, max_ms=limits.INSTANT_MS_MAX)
+
+    history_ms, output_ms = read_ms("keep.history", given.history), read_ms("keep.output", given.output)
+    return Keep(history_ms, output_ms, _output_bytes_max(given.output_max, add_problem))
+
+
+def _output_bytes_max(text: str | None, add_problem: AddProblem) -> int:
+    if text is None:
+        return 0
+    try:
+        size = parse_size(text)
+    except ValueError as error:
+        add_problem("keep.output_max", str(error))
+        return 0
+    if not limits.KEEP_OUTPUT_BYTES_MIN <= size <= limits.MEMORY_BYTES_MAX:
+        lowest, highest = format_size(limits.KEEP_OUTPUT_BYTES_MIN), format_size(limits.MEMORY_BYTES_MAX)
+        add_problem("keep.output_max", f"must be from {lowest} to {highest}; got {text}")
+    return size
+
+
+def _render_keep(keep: Keep) -> dict[str, Any]:
+    durations = {"history": keep.history_ms, "output": keep.output_ms}
+    table: dict[str, Any] = {key: _days(kept_ms) for key, kept_ms in durations.items() if kept_ms}
+    return table | ({"output_max": format_size(keep.output_bytes_max)} if keep.output_bytes_max else {})
+
+
+def _days(duration_ms: int) -> str:
+    """Format a duration. A whole number of days is written in days, because 90d is easier to read than 12w6d."""
+    return format_duration(duration_ms) if duration_ms % _DAY_MS else f"{duration_ms // _DAY_MS}d"
+
+
+def _retry(given: RetryTable | None, add_problem: AddProblem) -> Retry:
+    if given is None:
+        return Retry()
+    base_ms = duration_ms("retry.base", given.base, add_problem)
+    cap_ms = max(DEFAULTS.retry.cap_ms, base_ms)
+    if isinstance(given.cap, str):
+        cap_ms = duration_ms("retry.cap", given.cap, add_problem)
+    return Retry(given.max, given.backoff, base_ms, cap_ms, given.jitter, given.on)
+
+
+def _render_retry(retry: Retry) -> dict[str, Any]:
+    default = DEFAULTS.retry
+    table: dict[str, Any] = {"max": retry.max}
+    table |= {key: str(value) for key in ("backoff", "on") if (value := getattr(retry, key)) != getattr(default, key)}
+    for key, field in (("base", "base_ms"), ("cap", "cap_ms")):
+        if getattr(retry, field) != getattr(default, field):
+            table[key] = format_duration(getattr(retry, field))
+    return table | ({} if retry.jitter else {"jitter": False})

@@ -1,1 +1,0 @@
-"""Routes about the changes of jobs."""

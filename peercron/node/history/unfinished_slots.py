@@ -1,0 +1,84 @@
+"""Finds the slots for which a step of a flow has not succeeded."""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections.abc import Sequence
+from functools import cache
+from typing import Final, NamedTuple
+
+from peercron.core.model.flows import ALONE
+from peercron.core.model.history_rows import HistoryRow
+from peercron.core.model.runs import RunState
+from peercron.core.queries.unfinished_flows import Cause, cause_of
+from peercron.node.history.history_file import OWN_FLOW
+from peercron.node.history.queries import run_at
+from peercron.node.history.schema import OUTCOMES
+
+_SKIPPED: Final = OUTCOMES.index(RunState.SKIPPED)
+_CANCELLED: Final = OUTCOMES.index(RunState.CANCELLED)
+#: Matches the rows that say something about a slot. A skipped request does not, nor does a run without its later steps.
+_COUNTS: Final = f"{{0}}.flow <> '{ALONE}' AND NOT ({{0}}.manual AND {{0}}.outcome = {_SKIPPED})"
+_ROWS: Final = (
+    "SELECT job, key, uid, slot_ms, name, outcome, reason, flow FROM runs AS bad JOIN jobs ON jobs.id = job"  # noqa: S608
+    f" WHERE ended_ms BETWEEN ? AND ? AND outcome <> 0 AND {_COUNTS.format('bad')}"
+    " AND (flow <> '' OR key IN (SELECT value FROM json_each(?)))"
+    " AND NOT EXISTS (SELECT 1 FROM runs AS other WHERE other.job = bad.job AND other.slot_ms = bad.slot_ms"
+    f"  AND (other.outcome = 0 OR other.ended_ms > bad.ended_ms AND {_COUNTS.format('other')}))"
+)
+
+
+class Unfinished(NamedTuple):
+    """The slots of one job that were skipped or cancelled for one kind of cause, and have not succeeded since."""
+
+    #: The newest of these slots.
+    newest: HistoryRow
+    cause: Cause
+    slots: int
+    #: True: users have made all these slots with `job run`, so none of them was due.
+    by_hand: bool
+    #: True: a later slot of the job has succeeded.
+    recovered: bool
+
+
+class UnfinishedSlots(NamedTuple):
+    #: The causes that need attention come first, and among them the newest slots.
+    skipped: list[Unfinished]
+    #: Keys of the jobs with a failed or missed slot that no user has made with `job run`.
+    failed: frozenset[str]
+
+
+def unfinished_slots(
+    connection: sqlite3.Connection, since_ms: int, until_ms: int, keys: Sequence[str], limit: int
+) -> UnfinishedSlots:
+    """Return the steps that ended without success in this period. The last outcome of each slot counts.
+
+    `keys`: the jobs that belong to flows. A slot whose flow never began has no flow in the history.
+    """
+    ids = cache(lambda: dict(connection.execute("SELECT uid, id FROM jobs")))
+
+    def is_by_hand(flow: str, slot_ms: int) -> bool:
+        uid, _, name = flow.partition("/")
+        if not name.startswith("m") or "-" in name:
+            return False
+        due = "SELECT 1 FROM runs WHERE job = ? AND slot_ms = ? AND (NOT manual OR name LIKE '%-%')"
+        return connection.execute(due, (ids().get(uid), slot_ms)).fetchone() is None
+
+    groups, failed = dict[tuple[int, Cause], tuple[int, int, bool]](), set[str]()
+    rows = connection.execute(_ROWS, (since_ms, until_ms, json.dumps(keys)))
+    for job, key, uid, slot_ms, name, outcome, reason, flow in rows:
+        by_hand = is_by_hand(f"{uid}/{name}" if flow == OWN_FLOW else flow, slot_ms)
+        if outcome not in (_SKIPPED, _CANCELLED):
+            failed.update(() if by_hand else (key,))
+        elif (cause := cause_of(reason)) is not Cause.NOT_DUE:
+            last_ms, count, all_by_hand = groups.get((job, cause), (slot_ms, 0, True))
+            groups[job, cause] = max(last_ms, slot_ms), count + 1, all_by_hand and by_hand
+    skipped = []
+    for job, cause in sorted(groups, key=lambda group: (group[1].value, groups[group]), reverse=True)[:limit]:
+        last_ms, count, by_hand = groups[job, cause]
+        later = "SELECT 1 FROM runs WHERE job = ? AND slot_ms > ? AND outcome = 0 LIMIT 1"
+        recovered = connection.execute(later, (job, last_ms)).fetchone() is not None
+        if (newest := run_at(connection, job, last_ms)) is not None:
+            skipped.append(Unfinished(newest, cause, count, by_hand, recovered))
+    return UnfinishedSlots(skipped, frozenset(failed))

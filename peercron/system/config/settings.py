@@ -1,0 +1,588 @@
+"""The settings of one node, read from flags, environment, file and defaults in this order of precedence.
+
+`load` reports all problems at once, and names the flag, variable or key that caused each one.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from peercron.core.limits import LOST_AFTER_MS_MAX, MEMBERS_MAX, NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
+from peercron.errors import ConfigError, Problem
+from peercron.system.config.fields import FIELDS, Value, gather, misspelt_variables
+from peercron.system.config.mail_server import parse_mail_server, read_password
+from peercron.system.config.proxies import ProxySignIn, read_sign_in
+from peercron.system.config.timeouts import PROFILES, Timers
+from peercron.system.host.file_status import is_file
+from peercron.system.net.address import (
+    NAME_PATTERN,
+    address_towards,
+    beside,
+    is_ip_address,
+    is_local,
+    is_loopback,
+    is_unspecified,
+    join_address,
+    own_address,
+    peer_names,
+    split_address,
+)
+from peercron.system.net.forward_proxy import ForwardProxy, read_proxy
+from peercron.units import format_duration, format_size, parse_duration_ms, parse_size
+
+HTTP_PORT_OFFSET = 1_000
+#: Smallest value of --remove-dead-after. With a smaller value, a member could be removed while it merely restarts.
+REMOVE_DEAD_AFTER_MS_MIN = 10_000
+#: Defaults and smallest values of --keep-history and --history-max.
+KEEP_HISTORY_MS = 90 * 86_400_000
+KEEP_HISTORY_MS_MIN = 3_600_000
+HISTORY_BYTES_MAX = 1 << 30
+HISTORY_BYTES_MAX_MIN = 16 << 20
+#: Default and smallest value of --output-max.
+OUTPUT_BYTES_MAX = 256 << 20
+OUTPUT_BYTES_MAX_MIN = 16 << 20
+#: Smallest value of --keep-output.
+KEEP_OUTPUT_MS_MIN = 3_600_000
+#: A shorter secret causes a warning, because an attacker who has recorded one handshake can guess it offline.
+SECRET_BYTES_ADVISED = 16
+
+#: Each alert repeats this URL, and chat services limit the length of a message.
+DASHBOARD_URL_LENGTH_MAX = 200
+_DASHBOARD_URL = re.compile(rf"(?=.{{,{DASHBOARD_URL_LENGTH_MAX}}}$)https?://[\w.:\[\]-]+(/[\w.~%/+-]*)?")
+
+
+@dataclass(frozen=True, slots=True)
+class SettingsWarning:
+    """A warning about settings that are allowed but unwise."""
+
+    code: str
+    text: str
+
+    def __str__(self) -> str:
+        return self.text
+
+
+#: Warning code: other machines can reach this node's HTTP port. This matters only while there is no access token.
+OPEN_HTTP = "open_http"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Settings:
+    """The settings of one node. Addresses have the form "host:port", with an IPv6 host in brackets."""
+
+    #: Addresses of the founders: the nodes that start a new cluster. If `expect` is set, the hosts are DNS names that
+    #: resolve to the founders. A node that has already joined a cluster reads the members from its data instead.
+    peers: tuple[str, ...]
+    #: The address at which the other nodes reach this one.
+    self_address: str
+    name: str
+    #: The address at which the HTTP server listens.
+    http: str
+    data_dir: Path
+    #: Addresses of members of a running cluster. A new node sends its request to join to these members.
+    join: tuple[str, ...] = ()
+    #: "voter", "witness" or "learner". If this is empty, an existing member keeps its role, and a new node gets the
+    #: role in its invitation, or else becomes a voter.
+    role: str = ""
+    #: Number of founders, if they find each other through the DNS names in `peers`. 0: `peers` lists every founder.
+    expect: int = 0
+    #: False: a node without data only joins.
+    bootstrap: bool = True
+    #: With `expect`: how long the majority must be absent from DNS until a survivor recovers the cluster. None: never.
+    recover_after_ms: int | None = None
+    #: Join as a new member if the cluster has removed this node, or if the data of this node is lost.
+    rejoin: bool = False
+    #: Leave the cluster when a signal stops the node.
+    leave_on_terminate: bool = False
+    #: True: the user gave `name`. False: `name` is the default for this address.
+    name_given: bool = False
+    #: While this node leads, it removes members that have been unreachable for this long. None: never.
+    remove_dead_after_ms: int | None = None
+    #: Maximum number of runs that the cluster places on this node at the same time.
+    runs_max: int = NODE_RUNS_MAX
+    #: The largest `lost_after` that the node asks for.
+    lost_after_max_ms: int = LOST_AFTER_MS_MAX
+    #: How long a stopping node waits for its attempts to end by themselves.
+    stop_wait_ms: int = 1_000
+    #: How long the node remembers ended runs.
+    keep_history_ms: int = KEEP_HISTORY_MS
+    #: Largest size of the history of ended runs.
+    history_bytes_max: int = HISTORY_BYTES_MAX
+    #: How long the node keeps outputs of runs. 0: no limit.
+    keep_output_ms: int = 0
+    #: Largest total size of the outputs of this node's runs. Its copies of other nodes' outputs have a separate limit
+    #: of the same size.
+    output_bytes_max: int = OUTPUT_BYTES_MAX
+    #: Directory for compressed copies of the outputs of this node's runs. None: no such copies.
+    archive: Path | None = None
+    #: Mail server for alerts and job output. It may contain a password. Empty: the sendmail program of this host.
+    smtp: str = field(default="", repr=False)
+    smtp_password_file: Path | None = None
+    #: Sender of mail. Empty: peercron@<hostname>.
+    mail_from: str = ""
+    #: URL that the leader requests each minute. The URL may contain a secret. Empty: none.
+    beat: str = field(default="", repr=False)
+    #: URL of the dashboard for the links in alerts, without a slash at its end. Empty: alerts have no links.
+    dashboard_url: str = ""
+    #: The forward proxies for calls to other services.
+    proxy: ForwardProxy = field(default_factory=ForwardProxy)
+    sign_in: ProxySignIn = field(default_factory=ProxySignIn)
+    dc: str = ""
+    tags: tuple[tuple[str, str], ...] = ()
+    imports: tuple[str, ...] = ()
+    #: Patterns for the names of the environment variables that the node passes to the modules in `imports`.
+    import_env: tuple[str, ...] = ()
+    #: Where systemd starts a guardian for this node. None: the node starts its guardian itself.
+    guardian_socket: Path | None = None
+    #: True: another program has started this node, and no attempt may stay behind when the node is gone.
+    has_parent: bool = False
+    seed: Path | None = None
+    #: The cluster secret, or None if none was given. None requires `insecure`, unless every address is loopback.
+    secret: bytes | None = field(default=None, repr=False)
+    #: The file from which `secret` was read. None: there is no secret, or it comes from the environment.
+    secret_file: Path | None = None
+    #: File to which each founder writes the first access token of a new cluster. None: the cluster begins without one.
+    first_token: Path | None = None
+    insecure: bool = False
+    tls_cert: Path | None = None
+    tls_key: Path | None = None
+    tls_ca: Path | None = None
+    durability: str = "fsync"
+    profile: str = "lan"
+    log_format: str = "text"
+    log_level: str = "info"
+    #: Nodes with another cluster name are rejected even if they have the same secret.
+    cluster: str = "peercron"
+    #: Warnings that the node logs when it starts. OPEN_HTTP is an exception: the node warns about that later, and only
+    #: if the cluster has no access token.
+    warnings: tuple[SettingsWarning, ...] = ()
+    #: Key of node.toml -> where its value comes from, for `peercron config`.
+    origins: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+
+    @property
+    def timers(self) -> Timers:
+        """The timeouts of the profile."""
+        return PROFILES[self.profile]
+
+    @property
+    def http_advertised(self) -> str:
+        """The "host:port" at which clients and other nodes reach this node's HTTP server.
+
+        If the server listens on all addresses, the host is taken from `self_address`.
+        """
+        host, port = split_address(self.http)
+        return join_address(split_address(self.self_address)[0], port) if is_unspecified(host) else self.http
+
+    @property
+    def http_url(self) -> str:
+        """The base URL of this node."""
+        return f"{'https' if self.tls_cert else 'http'}://{self.http_advertised}"
+
+
+def load(
+    flags: Mapping[str, object],
+    environ: Mapping[str, str],
+    *,
+    local: Callable[[str], bool] = is_local,
+    towards: Callable[[str], str] = address_towards,
+    own: Callable[[str], str] = own_address,
+) -> Settings:
+    """Read the settings of a node.
+
+    Args:
+        flags: key of a setting -> its value. None: not given.
+        environ: the environment.
+        local: returns whether a host is this machine.
+        towards: takes a peer's address, and returns this machine's address on the route to it, or "" if unknown.
+        own: takes a DNS name that resolves to the nodes, and returns this machine's address, or "" if that is unknown.
+
+    Raises:
+        ConfigError: a setting is invalid or missing. The error lists all problems.
+
+    >>> load({"peers": "127.0.0.1:7400"}, {}).http
+    '127.0.0.1:8400'
+    """
+    values, problems = gather(flags, environ)
+    return _SettingsReader(values, problems, local, towards, own).settings(environ)
+
+
+class ValueReader:
+    """Checks the raw values that nodes and workers share, and collects problems and warnings."""
+
+    def __init__(self, values: Mapping[str, Value], problems: list[Problem]) -> None:
+        self.values = values
+        self.problems = problems
+        self.warnings: list[SettingsWarning] = []
+
+    def get(self, key: str) -> Any:
+        return self.values[key].value
+
+    def wrong(self, key: str, message: str) -> None:
+        self.problems.append(Problem(self.values[key].label, message))
+
+    def warn(self, code: str, text: str) -> None:
+        self.warnings.append(SettingsWarning(code, text))
+
+    def problems_with(self, key: str) -> bool:
+        return any(problem.path == self.values[key].label for problem in self.problems)
+
+    def imports(self) -> tuple[str, ...]:
+        modules: tuple[str, ...] = self.get("import")
+        for module in modules:
+            if not all(part.isidentifier() for part in module.split(".")):
+                self.wrong("import", f"{module!r} is not the name of a Python module; example: acme.jobs")
+        return modules
+
+    def duration_ms(self, name: str, lowest_ms: int) -> int:
+        """Read a setting whose value is a duration. Returns 0 if the value is empty or not a duration."""
+        text = self.get(name)
+        try:
+            found_ms = parse_duration_ms(text) if text else 0
+        except ValueError as error:
+            self.wrong(name, str(error))
+            return 0
+        if text and found_ms < lowest_ms:
+            self.wrong(name, f"must be at least {format_duration(lowest_ms)}")
+        return found_ms
+
+    def size(self, name: str, lowest: int) -> int:
+        """Read a setting whose value is a size. Returns the number of bytes, or 0 if the value is not a size."""
+        try:
+            size = parse_size(self.get(name))
+        except ValueError as error:
+            self.wrong(name, str(error))
+            return 0
+        if size < lowest:
+            self.wrong(name, f"must be at least {format_size(lowest)}")
+        return size
+
+    def proxy(self, environ: Mapping[str, str]) -> ForwardProxy:
+        try:
+            proxy = read_proxy(self.get("proxy"), environ)
+        except ValueError as error:
+            self.wrong("proxy", str(error))
+            return ForwardProxy()
+        if self.get("proxy") and not proxy.urls:
+            self.warn("no_proxy_variable", "--proxy env has no effect, because HTTPS_PROXY and HTTP_PROXY are not set")
+        return proxy
+
+    def smtp(self) -> str:
+        text: str = self.get("smtp")
+        path: Path | None = self.get("smtp_password_file")
+        try:
+            server = parse_mail_server(text) if text else None
+            if path is not None and (server is None or not server.user or server.password):
+                self.wrong("smtp_password_file", "requires --smtp like smtp://USER@HOST:587, without a password")
+            elif path is not None:
+                read_password(path)
+            elif server is not None and server.user and not server.password:
+                self.wrong("smtp", "has a user, but no password; give --smtp-password-file, or write USER:PASSWORD")
+        except ValueError as error:
+            self.wrong("smtp", str(error))
+        except OSError as error:
+            self.wrong("smtp_password_file", str(error))
+        return text
+
+    def runs_max(self) -> int:
+        number: int = self.get("runs_max")
+        if not NODE_RUNS_MAX_MIN <= number <= NODE_RUNS_MAX_MAX:
+            advice = "; to give this node no runs: --role witness, or `peercron member drain`" if number == 0 else ""
+            self.wrong("runs_max", f"must be from {NODE_RUNS_MAX_MIN} to {NODE_RUNS_MAX_MAX}, not {number}{advice}")
+        return number
+
+    def existing(self, key: str) -> Path | None:
+        path: Path | None = self.get(key)
+        try:
+            if path is not None and not is_file(path):
+                self.wrong(key, f"there is no file {path}")
+        except OSError as error:  # for example a folder that this user cannot enter
+            self.wrong(key, f"cannot read {path}: {error.strerror}")
+        return path
+
+    def checked_name(self, name: str) -> str:
+        if name and not NAME_PATTERN.fullmatch(name):
+            self.wrong(
+                "name",
+                f"{name!r}: must have at most 128 letters, digits, '.', '-' or '_', and start with a letter or digit",
+            )
+        return name
+
+
+class _SettingsReader(ValueReader):
+    """Converts the raw values to `Settings`."""
+
+    def __init__(
+        self,
+        values: Mapping[str, Value],
+        problems: list[Problem],
+        local: Callable[[str], bool],
+        towards: Callable[[str], str],
+        own: Callable[[str], str],
+    ) -> None:
+        super().__init__(values, problems)
+        self.local = local
+        self.towards = towards
+        self.own = own
+
+    def settings(self, environ: Mapping[str, str]) -> Settings:
+        peers, join = self.peers(), self.join()
+        self_address = self.self_address(peers, join) if peers or join else ""
+        name = self.name(peers, join, self_address)
+        http = self.http(self_address)
+        secret = self.secret(environ, (*peers, *join, self_address, http))
+        data_dir = self.get("data_dir") or Path("peercron-data") / name
+        for text in misspelt_variables(environ):
+            self.warn("misspelt_variable", text)
+        tls, seed, imports = self.tls(), self.existing("seed"), self.imports()
+        if self.get("first_token") and secret is None and max(len(peers), self.get("expect")) > 1:
+            self.wrong("first_token", "requires --secret-file, from which all nodes derive the same token")
+        remove_dead_after_ms, runs_max, expect = self.absence_ms("remove_dead_after"), self.runs_max(), self.expect()
+        bootstrap, recover_after_ms = self.bootstrap(), self.absence_ms("recover_after")
+        lost_after_max_ms, stop_wait_ms = self.duration_ms("lost_after_max", 0), self.duration_ms("stop_wait", 0)
+        keep_history_ms = self.duration_ms("keep_history", KEEP_HISTORY_MS_MIN)
+        keep_output_ms = self.duration_ms("keep_output", KEEP_OUTPUT_MS_MIN)
+        history_bytes_max = self.size("history_max", HISTORY_BYTES_MAX_MIN)
+        output_bytes_max = self.size("output_max", OUTPUT_BYTES_MAX_MIN)
+        smtp, beat, dashboard_url = self.smtp(), self.beat(), self.dashboard_url()
+        proxy, sign_in = self.proxy(environ), self.sign_in(secret)
+        if self.problems:
+            raise ConfigError(self.problems)
+        return Settings(
+            peers=peers,
+            join=join,
+            self_address=self_address,
+            name=name,
+            name_given=bool(self.get("name")),
+            http=http,
+            remove_dead_after_ms=remove_dead_after_ms,
+            runs_max=runs_max,
+            lost_after_max_ms=lost_after_max_ms,
+            stop_wait_ms=stop_wait_ms,
+            keep_history_ms=keep_history_ms,
+            history_bytes_max=history_bytes_max,
+            keep_output_ms=keep_output_ms,
+            output_bytes_max=output_bytes_max,
+            archive=self.get("archive"),
+            smtp=smtp,
+            smtp_password_file=self.get("smtp_password_file"),
+            beat=beat,
+            dashboard_url=dashboard_url,
+            proxy=proxy,
+            sign_in=sign_in,
+            mail_from=self.get("mail_from"),
+            data_dir=data_dir,
+            imports=imports,
+            seed=seed,
+            secret=secret,
+            secret_file=None if self.has_literal_secret(environ) else self.get("secret_file"),
+            tls_cert=tls[0],
+            tls_key=tls[1],
+            tls_ca=tls[2],
+            tags=tuple(sorted(self.get("tags").items())),
+            warnings=tuple(self.warnings),
+            origins={f.key: self.values[f.key].origin for f in FIELDS},
+            expect=expect,
+            bootstrap=bootstrap,
+            recover_after_ms=recover_after_ms,
+            rejoin=self.get("rejoin") or self.get("expect") > 0,
+            leave_on_terminate=self.get("leave_on_terminate"),
+            **{
+                key: self.get(key)
+                for key in ("role", "dc", "import_env", "insecure", "durability", "profile", "cluster")
+            },
+            **{key: self.get(key) for key in ("log_format", "log_level", "first_token", "guardian_socket")},
+        )
+
+    def peers(self) -> tuple[str, ...]:
+        if not self.get("peers") and not self.get("join"):
+            self.wrong(
+                "peers",
+                "required: the HOST:PORT of every node of the cluster, including this one, separated by commas; "
+                "or --join with a member of a running cluster",
+            )
+        return self.addresses("peers")
+
+    def join(self) -> tuple[str, ...]:
+        if self.get("join") and self.get("peers"):
+            self.wrong("join", "--peers starts a new cluster, --join joins a running one: give only one of them")
+        return self.addresses("join")
+
+    def addresses(self, key: str) -> tuple[str, ...]:
+        addresses: list[str] = []
+        for text in self.get(key):
+            address = self.dialable(key, text)
+            if address in addresses:
+                self.wrong(key, f"{address} is given twice")
+            elif address:
+                addresses.append(address)
+        if len(addresses) > MEMBERS_MAX:
+            self.wrong(key, f"must list at most {MEMBERS_MAX} nodes, not {len(addresses)}")
+        return tuple(addresses)
+
+    def dialable(self, key: str, text: str) -> str:
+        try:
+            host, port = split_address(text)
+        except ValueError as error:
+            self.wrong(key, str(error))
+            return ""
+        if is_unspecified(host):
+            self.wrong(key, f"other nodes cannot connect to {text!r}; give the address at which they reach this host")
+        return join_address(host, port)
+
+    def self_address(self, peers: tuple[str, ...], join: tuple[str, ...]) -> str:
+        if given := self.get("self"):
+            # Whether the address is in --peers is checked later, when the data directory shows whether the node is new.
+            # Only a new node must be in --peers: an existing member may have moved to another address.
+            address = self.dialable("self", given)
+            if self.get("expect") and address and not is_ip_address(split_address(address)[0]):
+                # The peers are found as IP addresses. If `self` were a name, this node would count itself twice.
+                self.wrong("self", f"must be an IP address with --expect, not {given}")
+            return address
+        if not peers:
+            addresses = {self.towards(member) for member in join}
+            if len(addresses) == 1 and "" not in addresses:
+                return addresses.pop()
+            self.wrong("self", "cannot be derived from --join; give the HOST:PORT at which other nodes reach this one")
+            return ""
+        if self.get("expect"):
+            found = next(filter(None, map(self.own, peers)), "")
+            if not found:
+                self.wrong(
+                    "self",
+                    f"required because {', '.join(peers)} does not resolve to an address of this host yet",
+                )
+            return found
+        here = [peer for peer in peers if self.local(split_address(peer)[0])]
+        if len(here) == 1:
+            return here[0]
+        found = f"several of --peers are this host ({', '.join(here)})" if here else "none of --peers is this host"
+        self.wrong("self", f"{found}: give the address of this node with --self HOST:PORT")
+        return ""
+
+    def name(self, peers: tuple[str, ...], join: tuple[str, ...], self_address: str) -> str:
+        defaults = peer_names(tuple(dict.fromkeys((*peers, *join, self_address)))) if self_address else {}
+        name = self.checked_name(self.get("name") or defaults.get(self_address, ""))
+        others = {n: peer for peer, n in defaults.items() if peer != self_address}
+        if self_address in peers and name in others:
+            self.wrong("name", f"{name!r} is already the name of the peer {others[name]}")
+        return name
+
+    def http(self, self_address: str) -> str:
+        given = self.get("http")
+        try:
+            http = join_address(*split_address(given)) if given else beside(self_address, HTTP_PORT_OFFSET)
+        except ValueError as error:
+            self.wrong("http", f"{error}{'' if given else ': give --http HOST:PORT'}")
+            return ""
+        if http and not is_loopback(split_address(http)[0]):
+            self.warn(
+                OPEN_HTTP,
+                f"without an access token, anyone who can reach {http} can run commands on all nodes",
+            )
+        return http
+
+    def secret(self, environ: Mapping[str, str], addresses: tuple[str, ...]) -> bytes | None:
+        secret = self.given_secret(environ)
+        exposed = [address for address in addresses if address and not is_loopback(split_address(address)[0])]
+        if secret is None and exposed and not self.problems_with("secret_file"):
+            if self.get("insecure"):
+                self.warn(
+                    "no_secret",
+                    f"--insecure without a secret: anyone who can reach {', '.join(exposed)} has full access",
+                )
+            else:
+                self.wrong(
+                    "secret_file",
+                    f"required because {exposed[0]} is not a loopback address: write the same secret to a file on each "
+                    "host (openssl rand -hex 32) and give --secret-file, or give --insecure",
+                )
+        if secret is not None and len(secret) < SECRET_BYTES_ADVISED:
+            self.warn(
+                "short_secret", f"the secret is short: use at least {SECRET_BYTES_ADVISED} bytes, which resist guessing"
+            )
+        return secret
+
+    def has_literal_secret(self, environ: Mapping[str, str]) -> bool:
+        """Return whether the secret is that of PEERCRON_SECRET. Only the flag --secret-file overrides it."""
+        has_flag = self.get("secret_file") and self.values["secret_file"].origin.startswith("flag")
+        return bool(environ.get("PEERCRON_SECRET", "").strip()) and not has_flag
+
+    def given_secret(self, environ: Mapping[str, str]) -> bytes | None:
+        literal = environ.get("PEERCRON_SECRET", "").strip()
+        path: Path | None = self.get("secret_file")
+        if literal and path and self.values["secret_file"].origin.startswith("environment"):
+            self.wrong("secret_file", "PEERCRON_SECRET is set too; give only one of them")
+        if self.has_literal_secret(environ):
+            return os.fsencode(literal)  # the original bytes, even if they are not UTF-8
+        if path is None:
+            return None
+        try:
+            secret = path.read_bytes().strip()
+        except OSError as error:
+            self.wrong("secret_file", f"cannot read {path}: {error.strerror}")
+            return None
+        if not secret:
+            self.wrong("secret_file", f"{path} is empty")
+            return None
+        if path.stat().st_mode & 0o007:
+            self.warn("readable_secret", f"every user of this host can read {path}; run: chmod o= {path}")
+        return secret
+
+    def tls(self) -> tuple[Path | None, Path | None, Path | None]:
+        cert, key, ca = (self.existing(f"tls_{part}") for part in ("cert", "key", "ca"))
+        for has, lacks in (("cert", "key"), ("key", "cert"), ("ca", "cert")):
+            if self.get(f"tls_{has}") and not self.get(f"tls_{lacks}"):
+                self.wrong(f"tls_{has}", f"requires --tls-{lacks}")
+        return cert, key, ca
+
+    def bootstrap(self) -> bool:
+        if self.get("bootstrap") not in (0, 1):
+            self.wrong("bootstrap", f"must be 0 or 1, not {self.get('bootstrap')}")
+        return bool(self.get("bootstrap"))
+
+    def absence_ms(self, key: str) -> int | None:
+        """Read how long a member must be gone."""
+        text = self.get(key)
+        try:
+            after_ms = parse_duration_ms(text) if text else None
+        except ValueError as error:
+            self.wrong(key, str(error))
+            return None
+        if after_ms is not None and after_ms < REMOVE_DEAD_AFTER_MS_MIN:
+            self.wrong(key, f"{text} is shorter than a restart; must be at least {REMOVE_DEAD_AFTER_MS_MIN // 1000}s")
+        return after_ms
+
+    def beat(self) -> str:
+        text: str = self.get("beat")
+        if text and not text.startswith(("http://", "https://")):
+            self.wrong("beat", "must be a URL that begins with http:// or https://")
+        return text
+
+    def dashboard_url(self) -> str:
+        text: str = self.get("dashboard_url").removesuffix("#/").rstrip("/")
+        if self.get("dashboard_url") and not _DASHBOARD_URL.fullmatch(text):
+            form = "like https://cron.example.org, without a password, a query or a fragment"
+            self.wrong("dashboard_url", f"must be a URL of at most {DASHBOARD_URL_LENGTH_MAX} characters {form}")
+        return text
+
+    def sign_in(self, secret: bytes | None) -> ProxySignIn:
+        sign_in = read_sign_in(self.get, self.wrong)
+        has_others = self.get("join") or max(len(self.get("peers")), self.get("expect")) > 1
+        if sign_in.networks and secret is None and has_others:
+            self.wrong("trusted_proxies", "requires --secret-file, so that a node can ask other nodes for such a user")
+        return sign_in
+
+    def expect(self) -> int:
+        number: int = self.get("expect")
+        if not 0 <= number <= MEMBERS_MAX:
+            self.wrong("expect", f"must be from 1 to {MEMBERS_MAX}, not {number}")
+        if not number and self.get("recover_after"):
+            self.wrong("recover_after", "requires --expect, because only DNS can say that the voters are gone")
+        if number and self.get("join"):
+            self.wrong("expect", "--expect starts a new cluster, --join joins a running one: give only one of them")
+        return number

@@ -1,0 +1,118 @@
+"""Formats the log on stderr: one line per event, as text for people or as JSON for log collectors.
+
+A log call passes a short event name (`leader_changed`) and its fields (`extra={"leader": "n2"}`):
+
+    2026-11-23T12:00:00.123Z info    n1 leader_changed leader=n2 term=7
+    {"time":"2026-11-23T12:00:00.123Z","level":"info","node":"n1","event":"leader_changed","leader":"n2","term":7}
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import sys
+from collections.abc import Iterator
+from typing import Any, TextIO
+
+from peercron.clock import Clock, SystemClock
+from peercron.system.config.settings import Settings
+from peercron.system.config.worker_settings import WorkerSettings
+from peercron.system.telemetry.recent_warnings import PROBLEMS, extra_fields
+from peercron.system.text.control_characters import printable
+from peercron.units import format_instant
+
+#: Minimum time between two log lines with the same message, if clients can trigger the message again and again.
+REPEAT_S = 60.0
+#: All loggers in _REPEATING together write at most this many messages within REPEAT_S. Further ones are dropped.
+REMEMBERED_MAX = 256
+#: Loggers of messages that clients and peers can trigger.
+_REPEATING = (
+    "aiohttp.server",
+    "aiohttp.access",
+    "asyncio",
+    "peercron.system.net.acceptor",
+    "peercron.consensus.transport",
+    "peercron.daemon.loopback_hostname",
+    "peercron.daemon.http.outputs.sources",
+    "peercron.daemon.http.connection_limits",
+)
+
+
+class _LineFormatter(logging.Formatter):
+    def __init__(self, node: str) -> None:
+        super().__init__()
+        self.node = node
+
+    def fields(self, record: logging.LogRecord) -> Iterator[tuple[str, Any]]:
+        """Yield name and value of each field of a log line, in order."""
+        created_ms = int(record.created * 1_000)
+        # Always write the milliseconds, so that sorting the lines as text puts them in chronological order.
+        yield "time", format_instant(created_ms) if created_ms % 1_000 else format_instant(created_ms)[:-1] + ".000Z"
+        yield "level", record.levelname.lower()
+        yield "node", self.node
+        yield "event", record.getMessage()
+        yield from extra_fields(record).items()
+        if record.exc_info and record.exc_info[0] is not None:
+            yield "exception", self.formatException(record.exc_info)
+
+
+class JsonFormatter(_LineFormatter):
+    """Writes one JSON object per line. Values that JSON cannot represent become text."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return json.dumps(dict(self.fields(record)), default=str, separators=(",", ":"), ensure_ascii=False)
+
+
+class TextFormatter(_LineFormatter):
+    """Writes time, level, node and event, then key=value. The traceback of an exception follows on separate lines."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        fields = dict(self.fields(record))
+        time, level, node, event = (fields.pop(key) for key in ("time", "level", "node", "event"))
+        exception = fields.pop("exception", "")
+        rest = "".join(f" {key}={_text(value)}" for key, value in fields.items())
+        # Escape control characters, so that logged input cannot forge another line or control a terminal.
+        line = printable(f"{time} {level:<7} {node} {event}{rest}")
+        return line + printable(f"\n{exception}", keep="\n") if exception else line
+
+
+def _text(value: object) -> str:
+    text = str(value)
+    return json.dumps(text, ensure_ascii=False) if not text or any(c in text for c in ' "=\n') else text
+
+
+class RepeatFilter(logging.Filter):
+    """Drops repeated messages. A logger in _REPEATING may log the same message only once in REPEAT_S seconds."""
+
+    def __init__(self, clock: Clock) -> None:
+        super().__init__()
+        self._clock = clock
+        self._logged_s: dict[tuple[str, str, str], float] = {}
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        if record.name not in _REPEATING:
+            return True
+        key, now_s = (record.name, str(record.msg), repr(extra_fields(record))), self._clock.monotonic()
+        while self._logged_s and now_s - next(iter(self._logged_s.values())) >= REPEAT_S:
+            del self._logged_s[next(iter(self._logged_s))]
+        if key in self._logged_s or len(self._logged_s) >= REMEMBERED_MAX:
+            return False
+        self._logged_s[key] = now_s
+        return True
+
+
+def configure(settings: Settings | WorkerSettings, stream: TextIO | None = None, clock: Clock | None = None) -> None:
+    """Send all logs of this process to `stream` (default: stderr) in the format of the settings."""
+    handler = logging.StreamHandler(stream or sys.stderr)
+    handler.setFormatter(
+        JsonFormatter(settings.name) if settings.log_format == "json" else TextFormatter(settings.name)
+    )
+    handler.addFilter(RepeatFilter(clock or SystemClock()))
+    logging.basicConfig(level=settings.log_level.upper(), handlers=[handler, PROBLEMS], force=True)
+
+
+def rename_node(name: str) -> None:
+    """Use this node name in all further log lines. The cluster may rename a node that was started without --name."""
+    for handler in logging.getLogger().handlers:
+        if isinstance(handler.formatter, _LineFormatter):
+            handler.formatter.node = name

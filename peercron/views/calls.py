@@ -1,0 +1,94 @@
+"""A call as its caller sees it: waiting, running, or with its result."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
+from peercron.core.model.call_results import CallResult, CallStatus, Tries
+from peercron.core.model.message_queues import Item
+from peercron.core.queries.calls import tries_with
+from peercron.core.reasons import words
+from peercron.views.json_rows import instant
+
+if TYPE_CHECKING:
+    from peercron.formats.api.queues import CallView
+
+_NO_TRIES = Tries((), 0, 0)
+
+
+def is_pending(state: ClusterState, queue: str, id_: int) -> bool:
+    """Return whether the call waits or runs."""
+    return id_ in state.items.get(queue, ())
+
+
+def call_view(state: ClusterState, queue: str, id_: int, now_ms: int) -> CallView:
+    """Return the JSON of a call. `now_ms` is the reader's clock, because the time of an idle state stands still."""
+    if is_pending(state, queue, id_):
+        return _pending(state, queue, state.items[queue][id_])
+    row = state.call_results.get(id_)
+    if row is None or row.queue != queue or row.expires_ms <= max(now_ms, state.now_ms):
+        return _view(queue, id_, CallStatus.EXPIRED, None)
+    return _finished(id_, row)
+
+
+def _pending(state: ClusterState, queue: str, item: Item) -> CallView:
+    delivery = state.deliveries.get(item.token)
+    run = state.runs.get(delivery.owner.removeprefix("run ")) if delivery is not None else None
+    if run is not None and run.delivery != item.token:  # a client has chosen an owner that looks like a run
+        run = None
+    is_running = delivery is not None and (run is None or run.live_attempt is not None)
+    tries = item.tries if run is None else tries_with(state, item, run)
+    view = _view(queue, item.id, CallStatus.RUNNING if is_running else CallStatus.QUEUED, tries)
+    view["put_at"], view["error"] = instant(item.put_ms), words(item.reason)
+    if run is not None:
+        view["run"] = run.id
+        if run.attempts and not is_running:
+            view["error"] = words(run.attempts[-1].reason)
+    if not item.binary and len(item.payload) <= ITEM_VARIABLE_BYTES_MAX:
+        view["arguments"] = _decoded(item.payload)
+    return view
+
+
+def _finished(id_: int, row: CallResult) -> CallView:
+    view = _view(row.queue, id_, CallStatus.SUCCEEDED if row.succeeded else CallStatus.FAILED, row.tries)
+    view["run"], view["arguments"], view["error"] = row.run_id, _decoded(row.arguments), words(row.reason)
+    view["put_at"], view["finished_at"] = instant(row.put_ms), instant(row.finished_ms)
+    view["expires_at"] = instant(row.expires_ms)
+    value = _decoded(row.value)
+    if row.succeeded:
+        view["value"] = value
+    elif isinstance(value, dict):
+        view["exception"], view["traceback"] = str(value.get("exception", "")), str(value.get("traceback", ""))
+    return view
+
+
+def _view(queue: str, id_: int, status: CallStatus, tries: Tries | None) -> CallView:
+    tries = tries or _NO_TRIES
+    return {
+        "queue": queue,
+        "id": id_,
+        "status": status.value,
+        "value": None,
+        "error": "",
+        "exception": "",
+        "traceback": "",
+        "arguments": None,
+        "run": None,
+        "nodes": list(tries.nodes),
+        "put_at": None,
+        "started_at": instant(tries.first_started_ms or None),
+        "last_started_at": instant(tries.last_started_ms or None),
+        "finished_at": None,
+        "expires_at": None,
+    }
+
+
+def _decoded(text: str | bytes) -> Any:
+    """Return the value of a JSON text. None: the text is empty, or `apply` was given something else than JSON."""
+    try:
+        return json.loads(text)
+    except (ValueError, RecursionError):
+        return None

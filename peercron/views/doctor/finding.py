@@ -1,0 +1,55 @@
+"""Finding: one problem, its severity, and the advice."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from peercron.formats.api.cluster import FindingView
+
+
+class Severity(StrEnum):
+    """How bad a finding is, from the worst to the mildest."""
+
+    CRITICAL = "critical"  # Act now: something has stopped working, or soon will.
+    WARNING = "warning"  # Act soon: something works badly, or would not survive another failure.
+    NOTE = "note"  # Worth knowing, and possibly intended.
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One problem at one place."""
+
+    severity: Severity
+    #: Stable name of the check, for programs.
+    check: str
+    #: The place, for example "cluster", "node a" or "job default/x".
+    where: str
+    what: str
+    #: How to solve the problem, with the command if there is one.
+    advice: str
+
+    @property
+    def view(self) -> FindingView:
+        """Return the finding as JSON."""
+        return {
+            "severity": self.severity.value,
+            "check": self.check,
+            "where": self.where,
+            "what": self.what,
+            "advice": self.advice,
+        }
+
+
+def critical(check: str, where: str, what: str, advice: str) -> Finding:
+    return Finding(Severity.CRITICAL, check, where, what, advice)
+
+
+def warning(check: str, where: str, what: str, advice: str) -> Finding:
+    return Finding(Severity.WARNING, check, where, what, advice)
+
+
+def note(check: str, where: str, what: str, advice: str) -> Finding:
+    return Finding(Severity.NOTE, check, where, what, advice)

@@ -1,0 +1,67 @@
+"""Rows of the history as JSON-ready data. Live runs have rows of the same form."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from peercron.core.model.flows import ALONE
+from peercron.core.model.history_rows import HistoryRow
+from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
+from peercron.core.queries.history_rows import named_nodes
+from peercron.core.reasons import words
+from peercron.core.reasons.outcomes import outcome_code
+from peercron.views.json_rows import instant
+from peercron.views.name_lists import first_names
+
+if TYPE_CHECKING:
+    from peercron.formats.api.history import EndedRun
+
+
+def run_of_row(row: HistoryRow) -> Run:
+    """Build a Run without attempts from a history row. Use it for runs that are no longer in the replicated state."""
+    return Run(
+        *(row.run_id, row.job_uid, row.job_key, row.slot_ms, row.manual, RunState(row.outcome)),
+        created_ms=row.slot_ms,
+        finished_ms=row.ended_ms,
+        reason=row.reason,
+        flow=row.flow,
+        revision_number=row.revision_number,
+    )
+
+
+def nodes_in_words(row: HistoryRow, separator: str = ", ") -> str:
+    """Return the nodes of a row for a sentence. Of a row that does not name all, only a few are given."""
+    names, others = named_nodes(row.nodes)
+    return first_names(names, len(names) + others) if others else separator.join(names)
+
+
+def history_view(row: HistoryRow, now_ms: int) -> EndedRun:
+    """Return the JSON of a row. `took_ms` of a live run is the time since its start."""
+    is_live = row.outcome in LIVE_RUN_STATES
+    ended_ms = now_ms if is_live else row.ended_ms
+    names, others = named_nodes(row.nodes)
+    view: EndedRun = {
+        "id": row.run_id,
+        "job": row.job_key,
+        "slot": row.slot_ms,
+        "scheduled_for": instant(row.slot_ms),
+        "manual": row.manual,
+        "state": row.outcome,
+        "reason": words(row.reason),
+        "reason_code": outcome_code(row.outcome, row.reason),
+        "attempts": row.attempts,
+        "nodes": names,
+        "exit_code": row.exit_code,
+        "started_at": instant(row.started_ms),
+        "finished_at": None if is_live else instant(row.ended_ms),
+        "took_ms": None if row.started_ms is None else max(0, ended_ms - row.started_ms),
+        "flow": "" if row.flow == ALONE else row.flow,
+        "last_line": row.last_line,
+        "cpu_ms": row.cpu_ms,
+        "peak_bytes": row.peak_bytes,
+    }
+    if row.revision_number:
+        view["revision_number"] = row.revision_number
+    if others:
+        view["more_nodes"] = others
+    return view

@@ -1,0 +1,69 @@
+"""Commands of crontab lines: doubtful text gets a remark, and text after `%` becomes the command's input."""
+
+from __future__ import annotations
+
+import pytest
+
+from peercron.cli.jobs.crontab.entries import Entry
+from peercron.cli.jobs.crontab.tasks import WAIT_FOR_ALL, command_of
+
+
+@pytest.mark.parametrize(
+    ("command", "remark"),
+    [
+        ("mail -s “hello” ann", "U+201C (“) is an ordinary character for the shell, not a quote, dash or blank"),
+        ("backup –full", "U+2013 (–) is an ordinary character for the shell, not a quote, dash or blank"),
+        ("backup\N{NO-BREAK SPACE}--full", "U+00A0 (\N{NO-BREAK SPACE}) is an ordinary character for the shell"),
+        (r"sed s/a\\b/c/", r"\\ becomes \, as in Debian's cron; other versions of cron keep both backslashes"),
+        ("echo " + "x" * 1_000, "Debian's cron refuses commands of more than 998 bytes"),
+    ],
+)
+def test_doubtful_text_gets_a_remark(command: str, remark: str) -> None:
+    (found,) = command_of(Entry(1, "@daily", "", command), "").remarks
+    assert found.startswith(remark)
+
+
+def test_apostrophes_in_words_are_ordinary_text() -> None:
+    assert command_of(Entry(1, "@daily", "", 'echo "It’s 10pm – sleep"'), "").remarks == ()
+
+
+@pytest.mark.parametrize(
+    ("shell", "task"),
+    [
+        ("", {"shell": "printf '%s' 'b\n' | { a\n}"}),
+        ("/bin/bash", {"command": ["/bin/bash", "-c", "printf '%s' 'b\n' | { a\n}"]}),
+        # Other shells have another syntax, so sh pipes the input.
+        (
+            "/usr/bin/fish",
+            {"command": ["/bin/sh", "-c", 'printf "%s" "$1" | "$2" -c "$3"', "sh", "b\n", "/usr/bin/fish", "a"]},
+        ),
+    ],
+)
+def test_the_input_reaches_the_command_in_every_shell(shell: str, task: dict[str, object]) -> None:
+    assert command_of(Entry(1, "@daily", "", "a%b"), shell).task == task
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "sync &",
+        "sync >/dev/null 2>&1&",
+        "sync & # later",
+        "curl http://a/#top &",
+        "[ $# = 0 ] && sync &",
+        r"echo it\'s &",
+        "sync &> /dev/null",  # Debian's sh reads this as & and >
+    ],
+)
+def test_a_run_waits_for_processes_in_the_background(command: str) -> None:
+    assert command_of(Entry(1, "@daily", "", command), "").task == {"shell": f"{command}{WAIT_FOR_ALL}"}
+
+
+@pytest.mark.parametrize("command", ["a && b", "a 2>&1", "a >&2 <&3", "a # b &", "a '&' \"&\"", r"a \&", "a &> b"])
+def test_other_ampersands_start_nothing_in_the_background(command: str) -> None:
+    assert command_of(Entry(1, "@daily", "", command), "/bin/bash").task == {"command": ["/bin/bash", "-c", command]}
+
+
+@pytest.mark.parametrize("command", ["nohup a &", "a & disown", "(a &)", "service a restart"])
+def test_processes_that_must_live_on_are_kept(command: str) -> None:
+    assert command_of(Entry(1, "@daily", "", command), "").task == {"shell": command, "background": "keep"}

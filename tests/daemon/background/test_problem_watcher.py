@@ -1,0 +1,116 @@
+"""Problems that a node finds by itself, such as a full disk or a job without a success for too long."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+
+from peercron.core.commands.message_queues import AckItems, NackItems, PutItem, ReceiveItems
+from peercron.daemon.background.problem_watcher import LOOK_EVERY_S, STEADY_S, ProblemWatcher
+from peercron.daemon.doctor import node as node_findings
+from peercron.system.telemetry.counters import Gauges
+from tests.core.builders import fired, job
+from tests.daemon.http.conftest import Site
+
+
+async def look(watcher: ProblemWatcher, site: Site, seconds: float = STEADY_S) -> list[str]:
+    """Let the watcher check every LOOK_EVERY_S until `seconds` have passed. Return the open problems."""
+    for _ in range(int(seconds / LOOK_EVERY_S) + 1):
+        site.node.state.now_ms = site.clock.wall_ms()  # as if the leader had stamped the next command
+        await watcher.look()
+        site.clock.advance(LOOK_EVERY_S)
+    return list(site.node.state.problems)
+
+
+@pytest.fixture
+def watcher(site: Site, tmp_path: Path) -> ProblemWatcher:
+    site.node.settings = replace(site.node.settings, data_dir=tmp_path)
+    return ProblemWatcher(site.node, site.clock, None)
+
+
+async def test_a_full_disk_and_a_wrong_clock_are_problems_until_they_are_over(
+    site: Site, watcher: ProblemWatcher, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(node_findings, "FREE_BYTES_MIN", 1 << 60)
+    site.node.at = Gauges(leads=True, deviation_ms=9_999)
+    assert await look(watcher, site, 0) == [], "a problem that has just begun is not reported yet"
+    assert await look(watcher, site) == ["clock n1", "disk n1"]
+    monkeypatch.setattr(node_findings, "FREE_BYTES_MIN", 0)
+    site.node.at = Gauges(leads=True)
+    assert await look(watcher, site, 0) == ["clock n1", "disk n1"]
+    assert await look(watcher, site) == []
+
+
+async def test_a_job_without_a_success_is_a_problem_which_the_report_and_the_doctor_name(
+    site: Site, watcher: ProblemWatcher
+) -> None:
+    await site.put_job("backup", expect={"success": "26h"})
+    assert await look(watcher, site) == []
+    site.clock.advance(timedelta(hours=26).total_seconds())
+    assert await look(watcher, site) == ["no_success default/backup"]
+    checks = {row["check"]: row["what"] for row in (await site.get("/v1/doctor")).json["findings"]}
+    assert checks["job_without_success"].startswith("no run has succeeded within `expect.success`")
+    troubles = (await site.get("/v1/report")).json["troubles"]
+    assert [(row["what"], row["name"]) for row in troubles] == [("no_success", "default/backup")]
+    metrics = (await site.get("/metrics")).text
+    assert 'peercron_problems{problem="no_success"} 1.0' in metrics
+    assert 'peercron_problems{problem="failed"} 0.0' in metrics
+
+
+async def test_dead_letters_are_a_problem_until_they_are_removed(site: Site, watcher: ProblemWatcher) -> None:
+    await site.ask("PUT", "/v1/queues/default/mail", {"max_attempts": 1})
+    await site.node.do(PutItem("default", "mail", b"x"))
+    token = (await site.node.do(ReceiveItems("default", "mail", 1, 5_000, "me"))).value
+    await site.node.do(NackItems(token))
+    assert await look(watcher, site) == ["dead_letters default/mail"]
+    token = (await site.node.do(ReceiveItems("default", "mail.dead", 1, 5_000, "me"))).value
+    await site.node.do(AckItems(token))
+    assert await look(watcher, site) == []
+
+
+async def test_a_problem_causes_an_alert_when_its_silence_is_over(site: Site, watcher: ProblemWatcher) -> None:
+    await site.ask("PUT", "/v1/channels/ops", {"kind": "mail", "target": "ops@example.org"})
+    answer = await site.ask("POST", "/v1/alerts:silence", {"pattern": "back*", "duration": "1h", "why": "new disks"})
+    assert answer.json["until"] is not None
+    await site.put_job("backup", notify={"to": ["ops"]})
+    run = await site.run_job("backup")
+    await site.node.start_attempt(run["id"])
+    await site.node.finish_attempt(run["id"], exit_code=1)
+    await look(watcher, site)
+    body = (await site.get("/v1/alerts")).json
+    assert (body["alerts"][0]["told"], body["alerts"][0]["waiting"]) == ([], [])
+    assert [(row["pattern"], row["why"]) for row in body["silences"]] == [("back*", "new disks")]
+    ended = await site.ask("POST", "/v1/alerts:silence", {"pattern": "back*", "duration": "0s"})
+    assert ended.json["until"] is None
+    await look(watcher, site, 0)
+    assert (await site.get("/v1/alerts")).json["alerts"][0]["waiting"] == ["ops"]
+
+
+async def test_a_node_that_does_not_lead_reports_only_about_itself(
+    site: Site, watcher: ProblemWatcher, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await site.put_job("backup", expect={"success": "1h"})
+    site.clock.advance(7_200)
+    monkeypatch.setattr(node_findings, "FREE_BYTES_MIN", 1 << 60)
+    monkeypatch.setattr(site.node, "leader", lambda: "n2")
+    assert await look(watcher, site) == ["disk n1"]
+
+
+async def test_a_job_whose_run_hangs_is_a_problem_without_any_key(site: Site, watcher: ProblemWatcher) -> None:
+    await site.put_job("job")
+    state = site.node.state
+    fired(state, site.clock.wall_ms() + 1)
+    for nth in range(2, 6):
+        fired(state, state.cursors[job(state).uid].after_ms + nth)
+    assert await look(watcher, site) == []
+    assert await look(watcher, site, 60) == ["stalled default/job"]
+    assert "job_stalled" in [row["check"] for row in (await site.get("/v1/doctor")).json["findings"]]
+    assert ("stalled", True) in [(row["what"], row["wrong"]) for row in (await site.get("/v1/report")).json["troubles"]]
+
+
+async def test_expect_takes_a_year(site: Site) -> None:
+    await site.put_job("job", expect={"success": "370d"})
+    assert job(site.node.state).definition.expect.success_ms == 370 * 86_400_000

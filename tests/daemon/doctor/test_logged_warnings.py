@@ -1,0 +1,61 @@
+"""`peercron doctor` reports the problems that a node has logged, as long as they matter."""
+
+from __future__ import annotations
+
+import ast
+from pathlib import Path
+
+import pytest
+
+import peercron
+from peercron.daemon.doctor.logged_warnings import EXPLANATIONS, RECENT_MS, REPORTED_ELSEWHERE, logged_findings
+from peercron.system.telemetry.recent_warnings import LoggedProblem
+from peercron.views.doctor.finding import Severity
+
+NOW_MS = 1_800_000_000_000
+
+
+def problem(event: str, *, age_ms: int = 0, is_error: bool = False, count: int = 1, **fields: str) -> LoggedProblem:
+    return LoggedProblem(event, fields, is_error, count, NOW_MS - age_ms)
+
+
+def test_a_refused_peer_is_explained() -> None:
+    refused = problem("peer_refused", count=7, origin="b", reason="wrong {secret}")
+    (finding,) = logged_findings("node a", [refused], NOW_MS)
+    assert (finding.severity, finding.check, finding.where) == (Severity.WARNING, "peer_refused", "node a")
+    assert finding.what == "a connection with b failed: wrong {secret} (7 times)"
+
+
+def test_a_job_that_moved_to_another_module_can_be_deleted_with_the_given_command() -> None:
+    (finding,) = logged_findings("node a", [problem("import_skipped", job="ops/report", reason="it exists")], NOW_MS)
+    assert "peercron job rm ops/report && peercron reload" in finding.advice
+
+
+@pytest.mark.parametrize(
+    ("event", "age_ms", "is_found"),
+    [
+        ("peer_refused", RECENT_MS, True),
+        ("peer_refused", RECENT_MS + 1, False),
+        ("import_failed", RECENT_MS * 100, True),
+        ("no_leader", 0, False),
+    ],
+)
+def test_a_problem_is_reported_as_long_as_it_matters(event: str, age_ms: int, is_found: bool) -> None:
+    assert len(list(logged_findings("node a", [problem(event, age_ms=age_ms)], NOW_MS))) == is_found
+
+
+def test_other_errors_are_warnings_and_other_warnings_are_notes() -> None:
+    problems = [problem("task_failed", is_error=True), problem("record_unreadable", reason="torn")]
+    error, warning = logged_findings("node a", problems, NOW_MS)
+    assert (error.severity, error.what) == (Severity.WARNING, "logged task_failed")
+    assert (warning.severity, warning.what) == (Severity.NOTE, "logged record_unreadable (reason: torn)")
+
+
+def test_each_event_with_an_explanation_is_logged_by_the_code() -> None:
+    texts = set()
+    for path in Path(peercron.__file__).parent.rglob("*.py"):
+        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+            if isinstance(node, ast.Call) and ast.unparse(node.func).startswith("log.") and node.args:
+                texts.add(ast.unparse(node.args[0]).strip("'"))
+    assert set(EXPLANATIONS) - {"loopback_only"} <= texts
+    assert texts >= REPORTED_ELSEWHERE

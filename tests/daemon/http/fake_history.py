@@ -1,0 +1,41 @@
+"""A history without threads, which copies the ledger into the history file before each answer."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from peercron.clock import ManualClock
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import LEDGER_KEPT_PER_JOB
+from peercron.core.model.history_rows import HistoryRow, Incident
+from peercron.core.queries.history_rows import known_rows
+from peercron.node.history.history_file import Answer, Gap, HistoryFile, Question, Retention
+from tests.open_resources import AFTER_TEST
+
+
+class FakeHistory:
+    """Implements `http.interfaces.HistoryPort`."""
+
+    def __init__(self, folder: Path, state: Callable[[], ClusterState]) -> None:
+        self._state, self.problem = state, ""
+        self.file = HistoryFile(
+            folder / "history" / "runs.db", "c-1", Retention(), ManualClock().monotonic, durable=False
+        )
+        AFTER_TEST.callback(self.file.close)
+
+    is_behind, gaps, loss = False, (), None
+
+    async def add_copies(self, rows: Sequence[HistoryRow | Incident], gap: Gap, left: Sequence[Gap]) -> None:
+        self.file.add(rows)
+        self.file.settle_gap(gap, left)
+
+    async def ask(self, question: Question[Answer]) -> Answer:
+        if not self.file.is_open:
+            self.file.open()
+            self._state().unwritten = []
+        state = self._state()
+        for uid in tuple(state.ledger):
+            self.file.add(known_rows(state, uid, 0, 1 << 60, LEDGER_KEPT_PER_JOB)[0])
+        self.file.add(state.unwritten or ())
+        return self.file.read(question)

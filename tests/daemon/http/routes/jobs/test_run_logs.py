@@ -1,0 +1,155 @@
+"""The output of an attempt is read by line number and searched, wherever it is."""
+
+import random
+from urllib.parse import quote
+
+import pytest
+
+from peercron.core.commands.members import ExpireSession
+from peercron.core.limits import RUNS_KEPT_PER_JOB
+from peercron.daemon.background.output_sender import OutputSender
+from peercron.daemon.http.outputs import lines, recent
+from peercron.execution.outputs.output import Output, text_tail
+from tests.daemon.http.test_output_copies import OUTPUT, ended_attempt, two_sites
+
+
+async def started(site, name="hello"):
+    """Start an attempt on n1. Return the id of its run, the URL path of its output, and the file for it."""
+    await site.put_job(name, nodes=["n1"])
+    run = await site.run_job(name)
+    token = await site.node.start_attempt(run["id"])
+    return run["id"], f"/v1/runs/{quote(run['id'], safe='')}/log", site.node.folder / f"{token}.log"
+
+
+async def failed(site, output):
+    run_id, log, path = await started(site)
+    path.write_bytes(output)
+    await site.node.finish_attempt(run_id, text_tail(output), exit_code=1)
+    return log
+
+
+async def picked(site, path, *names):
+    answer = (await site.get(path)).json
+    return tuple(answer[name] for name in names)
+
+
+async def test_every_node_reads_any_line(start_site, tmp_path):
+    owner, other = await two_sites(start_site, tmp_path)
+    log = await failed(owner, OUTPUT + b"\x1b[31mFATAL\nfull\x1b[m\n\x1b[?25h\n")
+    for site in (owner, other):
+        assert (await site.get(f"{log}/lines?line=38&before=1&limit=2")).json == {
+            "attempt": 1,
+            "first": 37,
+            "lines": ["line 36", "line 37", "line 38"],
+            "style": "",
+            "total": 5_003,
+            "bytes": len(OUTPUT) + 26,
+            "ended": True,
+            "full": False,
+            "error_line": 5_002,
+            "missing": "",
+        }
+        at_error = await picked(site, f"{log}/lines?line=0&limit=1", "first", "lines", "style")
+        assert at_error == (5_002, ["full\x1b[m"], "\x1b[31m")
+        assert await picked(site, f"{log}/lines?line=9999&before=1", "first", "lines") == (5_003, ["\x1b[?25h"])
+    assert (await other.get(f"{log}/lines?attempt=2")).status == 404
+    assert (await other.get(f"{log}/lines?limit=1001")).status == 400
+
+
+def test_a_page_is_a_slice_of_all_lines(monkeypatch):
+    monkeypatch.setattr(lines, "_BLOCK_BYTES", 7)
+    chance = random.Random(1)
+    for _ in range(2_000):
+        data = b"".join(chance.choices([b"a", b"\n", "ä".encode()], k=chance.randrange(30)))
+        every = data.decode().splitlines()
+        line, before, limit = chance.randint(1, len(every) + 1), chance.randrange(4), chance.randrange(4)
+        first = max(1, line - before)
+        page = lines.page_around(data, line, before=before, limit=limit, has_ended=True)
+        assert (page.first, page.lines) == (first, every[first - 1 : line - 1 + limit]), (data, line)
+
+
+async def test_a_page_of_long_lines_is_short_but_never_empty(site):
+    log = await failed(site, (b"x" * 300_000 + b"\n") * 3)
+    for query, first in (("line=2", 2), ("line=3&before=9&limit=0", 2)):
+        assert await picked(site, f"{log}/lines?{query}", "first", "lines") == (first, ["x" * 300_000])
+
+
+async def test_a_growing_output_is_read_without_loss_or_doubling(start_site, tmp_path):
+    owner, other = await two_sites(start_site, tmp_path)
+    run_id, log, path = await started(owner)
+    fields = ("lines", "ended", "missing", "error_line")
+    assert await picked(other, f"{log}/lines", *fields) == ([], False, "", None)
+    path.write_bytes(b"one\ngr\xc3")
+    assert await picked(other, f"{log}/lines", *fields) == (["one", "gr"], False, "", None)
+    path.write_bytes("one\ngrün\nend".encode())
+    assert await picked(other, f"{log}/lines", *fields) == (["one", "grün", "end"], False, "", None)
+    path.write_bytes("one\ngrün\nlost\n".encode())  # as after a full disk
+    await owner.node.finish_attempt(run_id)
+    assert await picked(other, f"{log}/lines?line=2", *fields) == (["grün", "lost"], True, "", None)
+
+
+async def test_an_output_that_is_cut_in_the_middle_says_so(site):
+    run_id, log, path = await started(site)
+    output = Output(str(path))
+    output.write(OUTPUT * 30)
+    assert await picked(site, f"{log}/lines", "full") == (True,)
+    output.finish()
+    await site.node.finish_attempt(run_id, output.tail(), exit_code=1)
+    assert await picked(site, f"{log}/lines?line=0", "lines", "full") == (["line 4999"], False)
+    assert await picked(site, f"{log}/matches?text=bytes dropped", "count") == (1,)
+
+
+async def test_an_output_out_of_reach_is_not_called_whole(start_site, tmp_path):
+    owner, other = await two_sites(start_site, tmp_path)
+    cut = await failed(owner, OUTPUT)
+    short = await failed(owner, b"short\n")
+    _, live, _ = await started(owner)
+    del owner.node.state.members["id-n1"]
+    cause = "the node that ran the attempt is no longer a member"
+    assert await picked(other, f"{live}/lines", "total", "ended", "missing") == (0, False, cause)
+    assert await picked(other, f"{cut}/lines?line=0", "lines", "missing") == (["line 4999"], cause)
+    assert await picked(other, f"{cut}/matches?text=line 37", "count", "missing") == (0, cause)
+    assert await picked(other, f"{short}/lines", "lines", "missing") == (["short"], "")
+
+
+async def test_lines_come_from_a_copy_and_of_a_run_that_only_the_history_has(start_site, tmp_path):
+    owner, other = await two_sites(start_site, tmp_path)
+    third = await start_site("n3", data_dir=str(tmp_path / "data3"))
+    log = await ended_attempt(owner, OUTPUT)
+    await OutputSender(owner.node, owner.clock, owner.session, None).send_new()
+    for is_old in (False, True):
+        for _ in range(RUNS_KEPT_PER_JOB + 1 if is_old else 0):
+            await owner.node.finish_attempt((await owner.run_job())["id"])
+        if is_old:
+            await owner.node.do(ExpireSession("id-n1", 1))
+        for site in (other, third):
+            site.clock.advance(recent.KEPT_S)
+            assert await picked(site, f"{log}/lines?line=38&limit=1", "lines", "missing") == (["line 37"], "")
+    for path in tmp_path.glob("data?/output-copies/*"):
+        path.unlink()
+    other.clock.advance(recent.KEPT_S)
+    assert "no node that is online" in (await picked(other, f"{log}/lines", "missing"))[0]
+
+
+async def test_matches_are_found_in_the_text_as_it_is_shown(site):
+    written = ["Re\x1b[31mfu\x1b[0msed, refused", "\x1b]8;;http://refused\x07link", "refused\raccepted", "a.b REFUSED"]
+    log = await failed(site, "\n".join(written).encode())
+    assert await picked(site, f"{log}/matches?text=refused&excerpts=1", "count", "lines", "parts") == (
+        3,
+        [{"line": 1, "count": 2, "text": "Refused, refused"}, {"line": 4, "count": 1, "text": "a.b REFUSED"}],
+        [0, 150],
+    )
+    assert [(await site.get(f"{log}/matches?text={text}")).json["count"] for text in ("31m", ".", "(")] == [0, 1, 0]
+    assert (await site.get(f"{log}/matches")).status == 400
+
+
+@pytest.mark.parametrize(("line", "before", "listed"), [(1, 0, [1, 2]), (38, 35, [36, 37, 38, 39])])
+async def test_all_matches_are_counted_and_those_around_a_line_are_listed(site, line, before, listed):
+    log = await failed(site, OUTPUT)
+    found = await picked(site, f"{log}/matches?text=line&limit=2&line={line}", "count", "before", "lines")
+    assert found == (5_000, before, [{"line": number, "count": 1} for number in listed])
+
+
+async def test_the_last_line_of_the_history_is_plain_text(site):
+    await failed(site, b"10 %\r\x1b[31mFATAL\x1b(B\x1b[m " + b"\x1b]8;;file:///" + b"d" * 300 + b"\x07disk\n\x1b[0m\n")
+    assert (await site.get("/v1/history")).json["runs"][0]["last_line"] == "FATAL disk"

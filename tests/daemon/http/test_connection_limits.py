@@ -1,0 +1,87 @@
+"""Clients cannot use up the connections of a node."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import aiohttp
+import pytest
+
+from peercron.daemon.http import connection_limits
+from peercron.formats.api.frames import PATH
+from tests.daemon.http.conftest import Site, StartSite
+
+MOST = 8
+HALF = b"GET /livez HTTP/1.1\r\nHost: localhost\r\n"
+SLOW_BODY = b"PUT /v1/state/default/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\nabc"
+
+
+class Strangers:
+    """Clients that open a connection, and send nothing or only the beginning of a request."""
+
+    def __init__(self, site: Site) -> None:
+        self.site = site
+        self.writers: list[asyncio.StreamWriter] = []
+
+    async def open(self, begun: bytes) -> asyncio.StreamReader:
+        host, port = self.site.url.removeprefix("http://").split(":")
+        reader, writer = await asyncio.open_connection(host, int(port))
+        writer.write(begun)
+        await writer.drain()
+        self.writers.append(writer)
+        return reader
+
+
+@pytest.fixture
+async def strangers(start_site: StartSite, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Strangers]:
+    """Clients of a node with a low connection limit."""
+    monkeypatch.setattr(connection_limits, "CONNECTIONS_MAX", MOST)
+    found = Strangers(await start_site())
+    yield found
+    for writer in found.writers:
+        writer.close()
+
+
+async def is_closed(reader: asyncio.StreamReader) -> bool:
+    async with asyncio.timeout(20):
+        try:
+            while await reader.read(65_536):
+                pass
+        except ConnectionError:
+            pass
+    return True
+
+
+@pytest.mark.parametrize("begun", [b"", HALF, SLOW_BODY])
+async def test_unfinished_requests_make_room_for_others(strangers: Strangers, begun: bytes) -> None:
+    site = strangers.site
+    async with site.session.get(f"{site.url}/v1/events") as following:
+        first = await strangers.open(begun)
+        for _ in range(4 * MOST):
+            await strangers.open(begun)
+            assert (await site.get("/livez")).status == 200
+        assert await is_closed(first)
+        await site.put_job()
+        async with asyncio.timeout(20):
+            while b"default/hello" not in await following.content.readline():
+                pass
+
+
+async def test_idle_frame_connections_make_room_for_others(strangers: Strangers) -> None:
+    site = strangers.site
+    sockets = [await site.session.ws_connect(site.url + PATH) for _ in range(2 * MOST)]
+    assert (await site.get("/livez")).status == 200
+    assert (await sockets[0].receive()).type in (aiohttp.WSMsgType.CLOSED, aiohttp.WSMsgType.ERROR)
+
+
+async def test_a_request_must_arrive_in_time(strangers: Strangers, monkeypatch: pytest.MonkeyPatch) -> None:
+    for limit in ("HEAD_S", "BODY_PAUSE_S", "SWEEP_S"):
+        monkeypatch.setattr(connection_limits, limit, 0.05)
+    for begun in (b"", HALF, SLOW_BODY):
+        assert await is_closed(await strangers.open(begun))
+    second = await strangers.open(HALF + b"\r\n")
+    await second.readuntil(b"\r\n\r\n")
+    strangers.writers[-1].write(HALF)
+    assert await is_closed(second)
+    assert (await strangers.site.get("/livez")).status == 200

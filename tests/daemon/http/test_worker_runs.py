@@ -1,0 +1,242 @@
+"""A worker's token, its key and the credentials of its runs open only the routes that are listed here."""
+
+import json
+import re
+from types import SimpleNamespace
+from urllib.parse import quote
+
+import pytest
+
+from peercron.client import Client
+from peercron.core.commands.workers import OpenWorkerSession
+from peercron.core.model.members import MemberInfo
+from peercron.core.model.runs import AttemptState
+from peercron.core.model.tokens import Scope
+from peercron.daemon.http.app import ROUTES
+from peercron.daemon.http.routes.coordination.websocket_requests import FRAME_CONNECTIONS
+from peercron.errors import Refused
+from peercron.formats.api.credentials import digest_of, run_credential
+from tests.core.builders import finished, place
+from tests.daemon.http.test_auth import SCOPE_BY_ROUTE, ask, code, create_token, with_token
+
+KEY = "5e" * 32
+#: Routes that need no credential at all, or check one of their own kind.
+WITHOUT_SCOPE = {route for route, scope in SCOPE_BY_ROUTE.items() if not scope and "hooks" not in route}
+OPEN_TO_RUNS = """
+    GET /v1/runs/{id} | GET /v1/runs/{id}/log | GET /v1/runs/{id}/payload | GET /v1/frames | POST /v1/batch
+    | POST /v1/clients | POST /v1/clients/{id}:renew | DELETE /v1/clients/{id} | POST /v1/events/{name}
+    | GET /v1/fence/{name} | GET /v1/locks/{namespace}/{name} | POST /v1/locks/{namespace}/{name}:acquire
+    | POST /v1/locks/{namespace}/{name}:renew | POST /v1/locks/{namespace}/{name}:release
+    | GET /v1/state/{namespace}/ | GET /v1/state/{namespace}/{key} | PUT /v1/state/{namespace}/{key}
+    | DELETE /v1/state/{namespace}/{key} | POST /v1/state/{namespace}/{key}:cas | POST /v1/state/{namespace}/{key}:incr
+    | GET /v1/queues/{namespace}/{name} | PUT /v1/queues/{namespace}/{name} | DELETE /v1/queues/{namespace}/{name}
+    | GET /v1/queues/{namespace}/{name}/items | POST /v1/queues/{namespace}/{name}/items
+    | DELETE /v1/queues/{namespace}/{name}/items | GET /v1/queues/{namespace}/{name}/items/{id}
+    | GET /v1/queues/{namespace}/{name}/items/{id}/result
+    | POST /v1/queues/{namespace}/{name}/items/{id}:ack | POST /v1/queues/{namespace}/{name}/items/{id}:nack
+    | POST /v1/queues/{namespace}/{name}/items/{id}:extend | POST /v1/queues/{namespace}/{name}:ack
+    | POST /v1/queues/{namespace}/{name}:nack | POST /v1/queues/{namespace}/{name}:extend
+    | POST /v1/queues/{namespace}/{name}:receive | POST /v1/queues/{namespace}/{name}:replay
+"""
+
+
+@pytest.fixture
+async def worker(site):
+    """A worker on which the job shop/sync runs."""
+    await site.put_job("shop%2Fsync", workers=["web"])
+    admin, token = await create_token(site), await create_token(site, Scope.WORKER, name="web-hosts")
+    info = MemberInfo("w1.0a", "w1", "", "", level=site.node.state.level)
+    await site.node.do(OpenWorkerSession(info, 1, digest_of(KEY), 15_000, digest_of(token)))
+    run = (await site.ask("POST", "/v1/jobs/shop%2Fsync:run", **with_token(admin))).json
+    fencing_token = run["attempts"][0]["token"]
+    credential = run_credential(site.node.credential_key, site.node.settings.cluster, run["id"], fencing_token)
+    return SimpleNamespace(
+        admin=with_token(admin), token=token, run=run["id"], credential=credential, own=with_token(credential)
+    )
+
+
+async def routes_not_refused(site, credential, namespace="shop", run="1"):
+    found = set()
+    for route in (f"{each.endpoint.method} {each.endpoint.template}" for each in ROUTES):
+        path = route.replace("{namespace}/{name}", f"{namespace}/x").replace("{namespace}", namespace)
+        path = path.replace("{name}", f"{namespace}%2Fx").replace("runs/{id}", f"runs/{quote(run, safe='')}")
+        if route not in WITHOUT_SCOPE and (await ask(site, path, **with_token(credential))).status not in (401, 403):
+            found.add(route)
+    return found
+
+
+async def test_the_token_and_the_key_of_a_worker_open_no_route(site, worker):
+    assert await routes_not_refused(site, worker.token) == set()
+    assert await routes_not_refused(site, KEY) == set()
+
+
+async def test_a_run_on_a_worker_uses_only_its_own_run_and_namespace(site, worker):
+    await site.ask("POST", "/v1/clients", {}, **worker.own)
+    site.node.state.leases[1] = site.node.state.leases[site.node.state.index]
+    listed = {" ".join(route.split()) for route in OPEN_TO_RUNS.split("|")}
+    assert await routes_not_refused(site, worker.credential, run=worker.run) == listed
+    assert await routes_not_refused(site, worker.credential, "default") == {
+        *("GET /v1/frames", "POST /v1/batch", "POST /v1/clients"),
+        *("POST /v1/clients/{id}:renew", "DELETE /v1/clients/{id}"),
+    }
+
+
+async def test_a_name_without_a_namespace_is_in_the_default_one(site, worker):
+    answer = await site.ask("POST", "/v1/events/shop", {}, **worker.own)
+    assert code(answer) == (403, "forbidden")
+    assert answer.json["detail"].endswith("other names as shop/NAME")
+
+
+async def test_each_request_of_a_batch_is_checked(site, worker):
+    operations = [{"method": "PUT", "path": f"/v1/state/{each}/k", "body": "1"} for each in ("shop", "bank")]
+    answer = await site.ask("POST", "/v1/batch", {"operations": operations}, **worker.own)
+    assert [each["status"] for each in answer.json["responses"]] == [200, 403]
+
+
+async def test_each_request_of_a_frame_connection_is_checked(site, worker):
+    async with Client(site.url, token=worker.credential) as client:
+        for _ in range(20):  # the client opens its frame connection after a few requests
+            await client.state.put("shop:k", 1)
+            async with client.lock("shop/l"):
+                pass
+        assert site.app[FRAME_CONNECTIONS]
+        with pytest.raises(Refused, match="namespace shop"):
+            await client.state.put("bank:k", 1)
+        with pytest.raises(Refused, match="namespace shop"):
+            async with client.lock("bank/l"):
+                pass
+    assert "bank" not in site.node.state.keys
+
+
+async def test_a_run_on_a_worker_cannot_use_the_session_of_another_client(site, worker):
+    theirs = (await site.ask("POST", "/v1/clients", {}, **worker.admin)).json["client"]
+    for method, path, body in (
+        ("DELETE", f"/v1/clients/{theirs}", None),
+        ("POST", f"/v1/clients/{theirs}:renew", None),
+        ("POST", "/v1/locks/shop/l:acquire", {"owner": "me", "client": theirs}),
+        ("POST", "/v1/queues/shop/q:receive", {"client": theirs}),
+    ):
+        assert code(await site.ask(method, path, body, **worker.own)) == (403, "forbidden"), path
+    assert theirs in site.node.state.leases
+
+
+@pytest.mark.parametrize("path", ["/v1/queues/shop/q:ack", "/v1/queues/shop/q:extend", "/v1/locks/shop/l:renew"])
+async def test_a_lagging_node_passes_on_no_token_that_it_cannot_check(site, worker, path):
+    index, barriers = site.node.state.index, site.node.barriers
+    answer = await site.ask("POST", path, {"token": index + 5}, **worker.own)
+    assert "has not issued" in answer.json["detail"]
+    assert (site.node.state.index, site.node.barriers > barriers) == (index, True)
+
+
+async def test_a_lagging_node_catches_up_before_it_judges_a_new_attempt(site, worker):
+    node = site.node
+    assert (await site.ask("PUT", "/v1/state/shop/k", "1", **worker.own)).status == 200
+    runs, index = node.state.runs, node.state.index
+    node.state.runs, node.state.index, node.has_leader = {}, 1, False
+    assert code(await site.get("/v1/state/shop/k?consistency=stale", **worker.own)) == (503, "no_leader")
+
+    async def catch_up(_timeout_s):
+        node.state.runs, node.state.index = runs, index
+
+    node.read_barrier = catch_up
+    assert json.loads((await site.get("/v1/state/shop/k?consistency=stale", **worker.own)).text) == 1
+
+
+async def test_a_worker_token_has_a_group(site):
+    admin = with_token(await create_token(site))
+    made = await site.ask("POST", "/v1/tokens", {"name": "w", "scopes": ["worker"], "group": "web"}, **admin)
+    assert made.json["group"] == "web"
+    assert [row.get("group") for row in (await site.get("/v1/tokens", **admin)).json["tokens"]] == [None, "web"]
+
+
+async def test_the_node_decides_what_a_retry_may_do_after_its_job_has_moved_to_workers(site, worker):
+    node = site.node
+
+    async def put(**keys):
+        job = {"shell": "true", "retry": {"max": 1, "backoff": "fixed", "base": "0s"}, **keys}
+        assert (await site.ask("PUT", "/v1/jobs/moved", job, **worker.admin)).status < 300
+
+    def own():
+        token = node.state.runs[run_id].live_attempt.token
+        return with_token(run_credential(node.credential_key, node.settings.cluster, run_id, token))
+
+    await put()
+    run_id = (await site.ask("POST", "/v1/jobs/moved:run", **worker.admin)).json["id"]
+    assert (await site.get("/v1/jobs", **own())).status == 200
+    await put(workers=["web"])
+    await node.do(finished(node.state.runs[run_id], AttemptState.FAILED, exit_code=1))
+    place(node.state)
+    assert node.state.runs[run_id].live_attempt.member == "w1.0a"
+    assert code(await site.get("/v1/jobs", **own())) == (403, "forbidden")
+
+
+@pytest.fixture
+async def application(site, worker):
+    body = {"name": "shop", "scopes": ["worker"], "group": "web", "namespace": "shop"}
+    return (await site.ask("POST", "/v1/tokens", body, **worker.admin)).json["token"]
+
+
+async def test_the_token_of_an_application_opens_its_namespace_and_the_routes_of_its_jobs(site, application):
+    listed = {" ".join(route.split()) for route in OPEN_TO_RUNS.split("|") if "/runs/" not in route}
+    of_jobs = {f"POST /v1/application-jobs:{verb}" for verb in ("declare", "withdraw", "claim", "finish")}
+    assert await routes_not_refused(site, application) == {
+        *listed, *of_jobs, "POST /v1/workers:import", "POST /v1/schedulers",
+    }  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("path", "body"),
+    [
+        ("/v1/schedulers", {"label": "a:1", "namespace": "bank"}),
+        ("/v1/application-jobs:declare", {"job": "bank/x", "function": "f", "schedule": "s"}),
+        (
+            "/v1/application-jobs:declare",
+            {"job": "shop/sync", "function": "f", "schedule": "s", "replaces_owner": "ci"},
+        ),
+        ("/v1/application-jobs:withdraw", {"job": "bank/x"}),
+        ("/v1/application-jobs:claim", {"job": "bank/x", "scheduler": 1, "due_ms": 1, "slot_ms": 1}),
+        ("/v1/application-jobs:finish", {"run": "1/1", "scheduler": None, "outcome": "failed"}),
+    ],
+)
+async def test_it_cannot_act_for_the_scheduler_of_another_namespace(site, worker, application, path, body):
+    theirs = await site.ask("POST", "/v1/schedulers", {"label": "b:1", "namespace": "bank"}, **worker.admin)
+    body = {key: theirs.json["scheduler"] if value is None else value for key, value in body.items()}
+    assert code(await site.ask("POST", path, body, **with_token(application))) == (403, "forbidden")
+
+
+async def define(site, token, *tables):
+    jobs = [{"name": "mail", "namespace": "shop", "class": "app:Mail", "every": "1h"} | table for table in tables]
+    jobs = [{key: value for key, value in job.items() if value is not None} for job in jobs]
+    return await site.ask("POST", "/v1/workers:import", {"module": "app", "jobs": jobs}, **with_token(token))
+
+
+async def test_it_defines_python_jobs_only_for_its_group_and_changes_no_other_job(site, application):
+    def groups():
+        return {job.key: job.definition.workers for job in site.node.state.jobs.values()}
+
+    answer = await define(site, application, {"workers": ["db"]}, {"name": "sync"})
+    assert (answer.json["changed"], [each["job"] for each in answer.json["skipped"]]) == (1, ["shop/sync"])
+    assert groups() == {"shop/sync": ("web",), "shop/mail": ("web",)}
+    await define(site, application)
+    assert list(groups()) == ["shop/sync"]
+
+
+@pytest.mark.parametrize(
+    "table",
+    [
+        {"class": None, "shell": "id"},
+        {"namespace": "bank"},
+        {"every": None, "after": ["bank/close"]},
+        {"lock": "bank/l"},
+        {"every": None, "mode": "queue", "queue": "bank/q"},
+        {"every": None, "on": {"event": "bank/e"}},
+        {"every": None, "on": {"tcp": "127.0.0.1:1"}},
+        {"every": None, "when": 'state("bank:k") > 1'},
+        {"ping": "http://127.0.0.1:1/"},
+    ],
+    ids=str,
+)
+async def test_its_jobs_reach_neither_the_members_nor_another_namespace(site, application, table):
+    index, answer = site.node.state.index, await define(site, application, table)
+    assert re.search("outside the token's|must be a Python job|a worker token cannot", answer.text), answer.text
+    assert site.node.state.index == index

@@ -1,0 +1,247 @@
+"""The output of a command is kept within limits, and does not affect other attempts."""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+import signal
+import sys
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
+from peercron.core.model.runs import AttemptState
+from peercron.execution import supervisor
+from peercron.execution.constants import (
+    OUTPUT_END_BYTES_MAX,
+    OUTPUT_FILE_BYTES_MAX,
+    OUTPUT_GAP_LINE_BYTES_MAX,
+    OUTPUT_HEAD_BYTES_MAX,
+)
+from peercron.execution.outputs.output import Output, shorten_tail, split_tail, text_tail
+from tests.execution.conftest import Harness, is_dead
+from tests.polling import until
+
+
+def written(path: Path, *chunks: bytes) -> Output:
+    output = Output(str(path))
+    for chunk in chunks:
+        output.write(chunk)
+    output.finish()
+    return output
+
+
+@pytest.mark.parametrize("size", [1, 5_000, OUTPUT_HEAD_BYTES_MAX, OUTPUT_HEAD_BYTES_MAX + OUTPUT_END_BYTES_MAX])
+def test_output_within_the_limit_is_kept_completely(tmp_path: Path, size: int) -> None:
+    data = os.urandom(size)
+    output = written(tmp_path / "o", *(data[n : n + 60_000] for n in range(0, size, 60_000)))
+    assert (tmp_path / "o").read_bytes() == data
+    assert output.dropped_bytes == 0
+
+
+@pytest.mark.parametrize("extra", [1, 100_000, 3_000_000])
+def test_output_over_the_limit_loses_its_middle_and_the_bytes_are_counted(tmp_path: Path, extra: int) -> None:
+    data = os.urandom(OUTPUT_HEAD_BYTES_MAX + OUTPUT_END_BYTES_MAX + extra)
+    output = written(tmp_path / "o", *(data[n : n + 50_001] for n in range(0, len(data), 50_001)))
+    kept = (tmp_path / "o").read_bytes()
+    line = f"\n... {extra} bytes dropped ...\n".encode()
+    assert output.dropped_bytes == extra
+    assert kept == data[:OUTPUT_HEAD_BYTES_MAX] + line + data[-OUTPUT_END_BYTES_MAX:]
+    assert len(kept) <= OUTPUT_FILE_BYTES_MAX
+
+
+def test_any_number_of_dropped_bytes_fits_into_its_line() -> None:
+    assert len(f"\n... {2**63} bytes dropped ...\n") <= OUTPUT_GAP_LINE_BYTES_MAX
+
+
+def test_no_output_creates_no_file(tmp_path: Path) -> None:
+    written(tmp_path / "o")
+    assert not (tmp_path / "o").exists()
+
+
+def test_only_the_owner_can_read_output(tmp_path: Path) -> None:
+    written(tmp_path / "o", b"x")
+    assert (tmp_path / "o").stat().st_mode & 0o777 == 0o600
+
+
+def test_an_old_file_is_replaced(tmp_path: Path) -> None:
+    (tmp_path / "o").write_bytes(b"old and long")
+    written(tmp_path / "o", b"new")
+    assert (tmp_path / "o").read_bytes() == b"new"
+
+
+def test_a_full_disk_loses_the_file_and_keeps_the_tail() -> None:
+    output = written(Path("/dev/full"), b"a" * 70_000, b"the end")
+    assert output.error == "No space left on device"
+    assert output.tail().endswith("the end")
+
+
+def test_the_tail_may_begin_in_the_first_part_of_the_output(tmp_path: Path) -> None:
+    output = written(tmp_path / "o", b"x" * (OUTPUT_HEAD_BYTES_MAX - 3), b"abcdef")
+    before, text = split_tail(output.tail())
+    assert text == "x" * (len(text) - 6) + "abcdef"
+    assert before == OUTPUT_HEAD_BYTES_MAX + 3 - len(text)
+
+
+@given(st.binary(max_size=3 * OUTPUT_TAIL_BYTES_MAX) | st.text(max_size=2_000).map(str.encode))
+def test_a_tail_is_valid_text_within_its_limit_and_counts_what_is_missing(data: bytes) -> None:
+    tail = text_tail(data)
+    assert len(tail.encode()) <= OUTPUT_TAIL_BYTES_MAX
+    clean = data.decode(errors="replace")
+    before, text = split_tail(tail)
+    assert text == data[before:].decode(errors="replace")
+    assert clean.endswith(text)
+    assert (before == 0) == (len(clean.encode()) <= OUTPUT_TAIL_BYTES_MAX)
+
+
+@pytest.mark.parametrize("limit", [300, 301, 302])
+def test_a_tail_of_invalid_text_is_as_long_as_its_limit_allows(limit: int) -> None:
+    """Each invalid byte becomes a character of three bytes."""
+    before, text = split_tail(text_tail(b"\xff" * 1_000, limit=limit))
+    room = limit - len(f"... {2**63} bytes before this ...\n")
+    assert (before, text) == (1_000 - room // 3, "\ufffd" * (room // 3))
+
+
+def test_a_tail_begins_with_a_whole_line() -> None:
+    lines = [f"line {n:04}\n" for n in range(1_000)]
+    before, text = split_tail(text_tail("".join(lines).encode()))
+    assert text == "".join(lines[before // len(lines[0]) :])
+
+
+def test_a_tail_that_is_cut_twice_counts_all_missing_bytes() -> None:
+    data = b"x" * 10_000 + b"the end"
+    short = shorten_tail(text_tail(data), 512)
+    before, text = split_tail(short)
+    assert len(short) <= 512
+    assert (before + len(text), text[-7:]) == (len(data), "the end")
+    assert shorten_tail("short\n", 512) == "short\n"
+
+
+def test_a_full_disk_is_named_at_the_end_of_what_was_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def write(descriptor: int, data: bytes) -> int:
+        if os.lseek(descriptor, 0, os.SEEK_CUR) + len(data) > 200:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        return real(descriptor, data)
+
+    real = os.write
+    monkeypatch.setattr(os, "write", write)
+    written(tmp_path / "o", b"a" * 150, b"b" * 100, b"c" * 10)
+    text = (tmp_path / "o").read_text()
+    assert len(text) == 150
+    assert text.endswith("a\n... the rest of the output is lost: No space left on device ...\n")
+    written(tmp_path / "empty", b"a" * 250)
+    assert (tmp_path / "empty").read_text() == "", "users get the tail instead"
+
+
+# Tests with real commands.
+
+
+@pytest.mark.processes
+async def test_the_output_file_holds_both_streams_in_order(node: Harness) -> None:
+    key = node.launch("for n in 1 2 3; do echo out $n; echo err $n >&2; done; sleep 60")
+    path = await until(lambda: node.supervisor.log_path(*key))
+    await until(lambda: path.read_text().count("\n") == 6)  # while the command runs
+    assert path.read_text() == "out 1\nerr 1\nout 2\nerr 2\nout 3\nerr 3\n"
+    node.supervisor.stop(*key, "enough")
+    await node.result(key)
+
+
+@pytest.mark.processes
+async def test_a_command_without_output_has_no_file(node: Harness) -> None:
+    result = await node.run("true")
+    assert node.supervisor.log_path(result.run_id, result.token) is None
+
+
+@pytest.mark.processes
+async def test_unlimited_output_fills_no_disk_and_delays_no_other_attempt(node: Harness) -> None:
+    flood = node.launch("yes 'all work and no play'", timeout_ms=1_500)
+    path = await until(lambda: node.supervisor.log_path(*flood))
+    await until(lambda: path.stat().st_size >= OUTPUT_HEAD_BYTES_MAX)
+    assert (await node.run("echo quick")).output_tail == "quick\n"
+    assert flood in node.supervisor.running, "the other attempt was delayed until the flood had ended"
+    result = await node.result(flood)
+    assert result.outcome is AttemptState.TIMED_OUT
+    assert path.stat().st_size <= OUTPUT_FILE_BYTES_MAX
+    gap = re.search(r"\n\.\.\. (\d+) bytes dropped \.\.\.\n", path.read_text())
+    assert gap
+    assert int(gap[1]) > 10_000_000, "there was too little output for this test"
+    assert result.output_tail.endswith("all work and no play\n") or split_tail(result.output_tail)[0] > 10_000_000
+
+
+@pytest.mark.processes
+async def test_output_directly_before_the_exit_is_kept(node: Harness) -> None:
+    result = await node.run("head -c 50000 /dev/zero | tr '\\0' x; echo the end")
+    assert result.output_tail.endswith("xthe end\n")
+    path = node.supervisor.log_path(result.run_id, result.token)
+    assert path is not None
+    assert path.stat().st_size == 50_008
+
+
+@pytest.mark.processes
+async def test_output_that_is_still_in_the_pipe_at_the_exit_is_read(node: Harness) -> None:
+    """While the shepherd is suspended, the command writes more than the shepherd reads at a time, and exits."""
+    fill = (
+        "import fcntl, os; fcntl.fcntl(1, 1031, 2**20); open('big', 'w'); os.getppid(); input(); print('x' * 700_000)"
+    )
+    key = node.launch(f'echo $$ > me; mkfifo go; exec {sys.executable} -I -S -c "{fill}" < go')
+    me = await node.process("me")
+    await until((node.folder / "go").exists)
+    with open(node.folder / "go", "w") as go:  # noqa: ASYNC230 - the command opens the other end at once
+        await until((node.folder / "big").exists)
+        os.kill(me.parent, signal.SIGSTOP)
+        go.write("\n")
+    await until(lambda: is_dead(me))
+    os.kill(me.parent, signal.SIGCONT)
+    await node.result(key)
+    path = node.supervisor.log_path(*key)
+    assert path is not None
+    assert path.stat().st_size == 700_001
+
+
+@pytest.mark.processes
+async def test_a_job_goes_on_if_its_output_cannot_be_written(node: Harness) -> None:
+    spec = node.spec("echo one; echo two; exit 3")
+    (node.data_dir / "output" / f"{spec.token}-uid%2F{spec.token}.log").symlink_to("/dev/full")
+    node.supervisor.launch(spec)
+    result = await node.result((spec.run_id, spec.token))
+    assert (result.outcome, result.exit_code) == (AttemptState.FAILED, 3)
+    assert result.reason == "exit code 3; output lost: No space left on device"
+    assert result.output_tail == "one\ntwo\n"
+
+
+@pytest.mark.processes
+async def test_a_command_without_a_record_is_not_started(node: Harness) -> None:
+    """After a crash, a node finds the processes of an attempt by the attempt's record. If the record cannot be written,
+    the attempt counts as lost, and another node can run the job.
+    """
+    spec = node.spec("echo x > ran")
+    (node.data_dir / "attempts" / f"{spec.token}-uid%2F{spec.token}.json").symlink_to("/dev/full")
+    node.supervisor.launch(spec)
+    result = await node.result((spec.run_id, spec.token))
+    assert (result.outcome, result.started_ms) == (AttemptState.LOST, None)
+    assert result.reason == "not started: No space left on device"
+    assert not (node.folder / "ran").exists()
+
+
+@pytest.mark.processes
+async def test_old_output_files_are_removed_while_the_node_runs(node: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(supervisor, "OUTPUT_PRUNE_EVERY", 4)
+    monkeypatch.setattr(supervisor, "OUTPUT_FILES_MAX", 2)
+    results = [await node.run(f"echo {n}") for n in range(4)]
+    await until(lambda: len(list((node.data_dir / "output").iterdir())) == 2)
+    kept = [node.supervisor.log_path(result.run_id, result.token) is not None for result in results]
+    assert kept == [False, False, True, True]
+
+
+@pytest.mark.processes
+async def test_a_record_is_removed_when_its_attempt_ends(node: Harness) -> None:
+    key = node.launch("echo $$ > me; sleep 60")
+    await node.process("me")
+    assert [path.name for path in (node.data_dir / "attempts").iterdir()] == [f"{key[1]}-uid%2F{key[1]}.json"]
+    node.supervisor.stop(*key, "enough")
+    await node.result(key)
+    await until(lambda: not list((node.data_dir / "attempts").iterdir()))

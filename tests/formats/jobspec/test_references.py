@@ -1,0 +1,133 @@
+"""References in definitions: they are read, shown and noted, and no message quotes a secret."""
+
+import pytest
+
+from peercron.core.apply import apply
+from peercron.core.cluster_state import ClusterState
+from peercron.core.command_result import Done, Refused
+from peercron.core.commands.jobs import PutJob
+from peercron.daemon.overview.job_summaries import task_text
+from peercron.daemon.overview.secrets_preview import notes_on_secrets
+from peercron.errors import ConfigError
+from peercron.formats.jobspec.parse import read_document
+from peercron.formats.jobspec.references import with_references_apart
+from peercron.formats.jobspec.render import render_job
+
+HTTP = {
+    "method": "GET",
+    "url": {"credential": "hook", "prefix": "https://shop/"},
+    "headers": {"Accept": "text/plain", "Authorization": {"env": "TOKEN", "prefix": "Bearer ", "mask": False}},
+}
+
+
+def definition(job, **document):
+    return read_document({"jobs": [{"name": "j"} | job], **document}).specs[0].definition
+
+
+@pytest.mark.parametrize(
+    "job",
+    [
+        {"http": HTTP},
+        {"shell": "true", "env": {"A": {"file": "/a", "mask": False}}, "env_file": "/etc/.env"},
+        {"class": "a:B", "env_file": {"credential": "env", "mask": False}},
+        {"container": {"image": "app"}, "env_file": "/etc/.env"},
+    ],
+)
+def test_references_are_rendered_as_they_were_given(job):
+    rendered = render_job(definition(job))
+    assert {key: rendered[key] for key in job} == job
+    assert definition(with_references_apart(rendered)) == definition(job)
+
+
+@pytest.mark.parametrize(
+    "job",
+    [{"http": HTTP}, {"shell": "true", "env_file": "/a"}, {"shell": "true", "env": {"A": {"env": "A", "mask": False}}}],
+)
+def test_a_cluster_with_nodes_of_the_last_release_refuses_the_new_references(job):
+    assert isinstance(apply(ClusterState(level=3), PutJob(definition(job)), 0), Refused)
+    assert isinstance(apply(ClusterState(level=4), PutJob(definition(job)), 0), Done)
+
+
+def test_the_api_shows_url_and_headers_as_text():
+    shown = with_references_apart({"http": HTTP})["http"]
+    assert (shown["url"], shown["headers"]) == ("", {"Accept": "text/plain"})
+
+
+def test_the_env_file_of_defaults_goes_to_the_jobs_that_can_have_one():
+    defaults = {"env_file": "/etc/.env"}
+    assert definition({"shell": "true"}, defaults=defaults).task.env_file.value == "/etc/.env"
+    assert definition({"shell": "true", "env_file": ""}, defaults=defaults).task.env_file is None
+    assert definition({"http": "http://shop/"}, defaults=defaults).task.url == "http://shop/"
+
+
+@pytest.mark.parametrize(
+    ("job", "key"),
+    [
+        ({"http": {"url": "htp://ann:hunter2@shop/"}}, "http.url"),
+        ({"http": {"url": "ann:hunter2@shop"}}, "http.url"),
+        ({"http": {"url": {"file": "hunter2"}}}, "http.url.file"),
+        ({"http": {"url": {"file": "/a", "env": "A"}}}, "http.url"),
+        ({"http": {"url": "http://a/", "headers": {"A": {"value": "hunter2"}}}}, "http.headers.A"),
+        ({"http": {"url": "http://a/", "headers": {"A": 5}}}, "http.headers.A"),
+        ({"http": {"url": "http://a/", "headers": {"A": {"env": "A", "prefix": "a\n"}}}}, "http.headers.A.prefix"),
+        ({"http": {"url": "http://a/", "references": {"url": {"env": "A"}}}}, "http.references"),
+        ({"shell": "true", "env": {"A": {"env": "A", "mask": "no"}}}, "env.A.mask"),
+        ({"shell": "true", "env_file": ".env"}, "env_file"),
+        ({"http": "http://a/", "env_file": "/.env"}, "env_file"),
+    ],
+)
+def test_an_invalid_reference_is_refused_at_its_key(job, key):
+    with pytest.raises(ConfigError) as error:
+        definition(job)
+    assert [problem.path for problem in error.value.problems] == [f"jobs[0].{key}"]
+    assert "hunter2" not in str(error.value)
+
+
+@pytest.mark.parametrize(
+    ("job", "begins"),
+    [
+        ({"http": {"url": "http://a/", "headers": {"A": "Bearer ${TOKEN}"}}}, "http.headers.A: ${TOKEN} is sent as"),
+        ({"http": {"url": "http://a/?key=$API_KEY"}}, "http.url: $API_KEY is sent as"),
+        ({"http": {"url": "http://a/", "json": {"key": "${{ secrets.KEY }}"}}}, "http: ${{ secrets.KEY }} in the body"),
+        ({"http": {"url": "http://ann:hunter2@a/"}}, "http.url: everybody with read access"),
+        ({"shell": "true", "env": {"A": "${A}"}}, "env.A: ${A} is passed as"),
+        ({"http": {"url": "http://a/?$filter=x", "json": {"a": {"b": "5 US$"}}}}, ""),
+        ({"shell": "echo ${TOKEN}"}, ""),
+        ({"http": HTTP}, ""),
+    ],
+)
+def test_plan_notes_text_that_is_not_replaced(job, begins):
+    assert [note[: len(begins)] for note in notes_on_secrets(definition(job).task)] == [begins] * bool(begins)
+
+
+def test_the_summary_of_a_job_has_no_password():
+    assert task_text(definition({"http": "http://ann:hunter2@a/"}).task) == "GET http://ann:***@a/"
+    assert task_text(definition({"http": HTTP}).task) == "GET (URL from credential hook)"
+
+
+def test_mask_must_be_a_boolean():
+    with pytest.raises(ConfigError, match=r"env\.A\.mask: must be true or false"):
+        definition({"shell": "true", "env": {"A": {"file": "/a", "mask": "no"}}})
+
+
+@pytest.mark.parametrize(
+    ("job", "apart"),
+    [
+        ({"ping": {"env": "PING"}}, {"ping_reference": {"env": "PING"}}),
+        ({"http": {"url": "https://shop/"}}, {"http": {"url": "https://shop/"}}),
+        ({"http": {"url": {"env": "URL"}}}, {"http": {"url": "", "references": {"url": {"env": "URL"}}}}),
+    ],
+)
+def test_only_references_are_moved_out_of_the_keys_that_are_text(job, apart):
+    assert with_references_apart(job) == apart
+
+
+@pytest.mark.parametrize("references", [{"body": {"env": "A"}}, {"headers": "A"}, {"url": 1}])
+def test_references_apart_must_be_a_url_or_headers(references):
+    with pytest.raises(ConfigError, match=r"http\.references: must be a table with `url` or `headers`"):
+        definition({"http": {"url": "https://shop/", "references": references}})
+
+
+def test_the_mask_of_a_header_must_be_a_boolean():
+    with pytest.raises(ConfigError, match=r"\.mask: must be true or false"):
+        definition({"http": {"url": "https://shop/", "headers": {"Token": {"env": "A", "mask": "no"}}}})

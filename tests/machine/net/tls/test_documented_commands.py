@@ -1,0 +1,23 @@
+"""The commands in docs/access.md make certificates that members accept from each other."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from peercron.system.net.tls.certificates import NodeCertificates
+from tests.style.docs_pages import code_blocks
+
+pytestmark = pytest.mark.processes
+
+
+def test_the_documented_commands_make_certificates_that_members_accept(tmp_path: Path) -> None:
+    script = next(block.text for block in code_blocks("docs/access.md", "sh") if "openssl req" in block.text)
+    subprocess.run(["bash", "-euc", script], cwd=tmp_path, check=True, capture_output=True)
+    for node in "abc":
+        cert, key, ca = (tmp_path / name for name in (f"{node}.pem", f"{node}.key", "ca.pem"))
+        assert NodeCertificates(cert, key, ca, (node,)).current.refusal == ""
+        # Python 3.13 and newer check certificates as strictly as this.
+        subprocess.run(["openssl", "verify", "-x509_strict", "-CAfile", ca, cert], check=True, capture_output=True)
