@@ -84,22 +84,6 @@ def _api_types() -> Path:
     return types
 
 
-def tokens_differ(pairs: dict[str, tuple[str, str]]) -> list[str]:
-    """Return the names of the pairs of scripts that TypeScript's parser reads as different programs."""
-    program = """
-      const ts = require("typescript");
-      const tokens = (node) => {
-        const inner = node.getChildren().filter((child) => !ts.isJSDoc(child));
-        return inner.length ? [node.kind, ...inner.map(tokens)] : node.getText();
-      };
-      const read = (text) => JSON.stringify(ts.createSourceFile("a.js", text, 99, true).statements.map(tokens));
-      const pairs = Object.entries(JSON.parse(require("fs").readFileSync(0, "utf8")));
-      console.log(JSON.stringify(pairs.filter(([, [one, other]]) => read(one) !== read(other)).map(([name]) => name)));
-    """
-    output = subprocess.check_output(["node", "-e", program], cwd=installed(), input=json.dumps(pairs).encode())
-    return list(json.loads(output))
-
-
 def run_unit_tests() -> str:
     """Return the output of the unit tests if one fails."""
     return _run("node", "--test", *sorted(UNIT_TESTS.glob("*.test.js")))

@@ -2,7 +2,6 @@
 
 import pytest
 
-from peercron.daemon.http.routes.dashboard import without_comments
 from tests.dashboard import javascript
 
 pytestmark = [
@@ -21,13 +20,6 @@ def test_the_type_checker_finds_nothing():
 
 def test_the_unit_tests_pass():
     assert javascript.run_unit_tests() == ""
-
-
-def test_each_script_is_sent_as_the_same_program():
-    scripts = {str(path): path.read_bytes() for path in javascript.DASHBOARD.rglob("*.js")}
-    scripts["changed"] = b"const text = `two\n  lines`;"
-    pairs = {name: (script.decode(), without_comments(script).decode()) for name, script in scripts.items()}
-    assert javascript.tokens_differ(pairs) == ["changed"]
 
 
 def test_the_type_checker_knows_the_fields_of_the_api(tmp_path):

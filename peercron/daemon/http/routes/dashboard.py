@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 import zlib
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -28,9 +27,6 @@ SECURITY_POLICY: Final = "; ".join(
         "object-src 'none'",
     ]
 )
-
-#: A comment that has its lines for itself, the indentation of a line, or a type within a line.
-_COMMENT_OR_INDENTATION: Final = re.compile(rb"(?m)^ *(?://.*|/\*(?:[^*]|\*(?!/))*\*/)$|^ +|/\*\* @type .*?\*/ ")
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,18 +57,6 @@ class DashboardFiles:
 DASHBOARD_FILES: web.AppKey[DashboardFiles] = web.AppKey("dashboard_files", DashboardFiles)
 
 
-def without_comments(script: bytes) -> bytes:
-    r"""Return a script or a style sheet as it is sent, so that comments, types and formatting cost no transfer.
-
-    No text in a script may span several lines.
-
-    >>> without_comments(b'/**\n * Why.\n */\nif (a) {\n  b(); // stays,\n\n  c();\n}\n')
-    b'if (a) {b(); // stays,\nc();}\n'
-    """
-    lines = filter(None, _COMMENT_OR_INDENTATION.sub(b"", script).splitlines())
-    return b"".join(line if line[-1] in b",;([{" and b"//" not in line else line + b"\n" for line in lines)
-
-
 def _read_files() -> dict[str, DashboardFile]:
     root = resources.files("peercron.dashboard")
     paths = {path.name: path for path in root.iterdir()}
@@ -84,7 +68,7 @@ def _read_files() -> dict[str, DashboardFile]:
         content_type = api.CONTENT_TYPES.get(name.rpartition(".")[2])
         if content_type is None:
             continue
-        body = without_comments(path.read_bytes()) if name.endswith((".js", ".css")) else path.read_bytes()
+        body = path.read_bytes()
         if name == "index.html":
             body = _completed_page(body, paths["icons.svg"].read_bytes(), paths)
         files[name] = DashboardFile(content_type, body, zlib.compress(body, 9), content_etag(body))

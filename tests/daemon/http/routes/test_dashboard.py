@@ -7,15 +7,12 @@ from pathlib import Path
 
 import peercron.dashboard
 from peercron.daemon.http.app import ROUTES
-from peercron.daemon.http.routes.dashboard import without_comments
 from tests.daemon.http.conftest import Site
 
 FOLDER = Path(peercron.dashboard.__file__).parent
 NAMES = sorted(str(path.relative_to(FOLDER)) for path in FOLDER.rglob("*.*") if path.suffix != ".json")
 SCRIPTS = {name: (FOLDER / name).read_text(encoding="utf-8") for name in NAMES if name.endswith(".js")}
 ALL = "\n".join(SCRIPTS.values())
-#: The limit for all files together, as they are sent to a browser.
-TRANSFERRED_BYTES_MAX = 150_000
 
 
 async def test_every_file_is_served_without_a_leader_and_with_an_etag(site: Site) -> None:
@@ -29,7 +26,7 @@ async def test_every_file_is_served_without_a_leader_and_with_an_etag(site: Site
             assert (FOLDER / "icons.svg").read_bytes() in answer.body
             assert b'<link rel="modulepreload" href="ui/lib/dom.js">' in answer.body
         else:
-            assert answer.body == (without_comments(source) if name.endswith((".js", ".css")) else source), name
+            assert answer.body == source, name
         assert answer.headers["Content-Security-Policy"].startswith("default-src 'self';")
         assert answer.headers["X-Content-Type-Options"] == "nosniff"
         assert (answer.headers["Cache-Control"], answer.headers["Vary"]) == ("no-cache", "Accept-Encoding")
@@ -63,12 +60,6 @@ def test_each_path_in_the_scripts_begins_a_route() -> None:
     asked = {re.sub(r"\$\{[^}]*\}+", "{}", path) for path in paths}
     assert len(asked) > 40
     assert sorted(path for path in asked if not any(route.startswith(path) for route in known)) == []
-
-
-async def test_little_is_transferred(site: Site) -> None:
-    paths = ["/", *(f"/ui/{name}" for name in NAMES if name not in ("index.html", "icons.svg"))]
-    sent = [await site.get(path, auto_decompress=False) for path in paths]
-    assert sum(len(answer.body) for answer in sent) < TRANSFERRED_BYTES_MAX
 
 
 async def test_the_status_names_the_node_and_the_state_lists_its_namespaces(site: Site) -> None:
