@@ -1,11 +1,12 @@
 """Alerts: open problems, and the channels that send alerts about them."""
 
-from typing import Annotated, Final, TypedDict
+from typing import Annotated, Final, NotRequired, TypedDict
 
 from peercron.core.model.alerts import ChannelKind, ProblemKind
 from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import Count, DurationOrSeconds, Instant, JsonObject, ValueOf, must_be, parsed_by
+from peercron.formats.api.repairs import RepairView
 
 
 class Alert(TypedDict):
@@ -15,6 +16,7 @@ class Alert(TypedDict):
     count: number of failures since the problem opened
     run: id of the last run, slot or flow that had the problem; empty if no run, slot or flow is involved
     last_line: the error line of that run; empty: there is none
+    repair: missing: there is none
     told: channels that have been notified
     waiting: channels that will be notified soon
     """
@@ -27,6 +29,7 @@ class Alert(TypedDict):
     run: str
     reason: str
     last_line: str
+    repair: NotRequired[RepairView]
     told: list[str]
     waiting: list[str]
 

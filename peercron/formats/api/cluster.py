@@ -6,6 +6,7 @@ from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import JSON, TEXT, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
 from peercron.formats.api.field_types import Count, DurationOrSeconds, InputInstant, Instant, JsonObject, Query, ValueOf
 from peercron.formats.api.members import MemberView
+from peercron.formats.api.repairs import RepairView, Verdict
 from peercron.formats.api.workers import WorkerSummary
 
 PLAIN: Final = "text/plain"
@@ -69,6 +70,8 @@ class FindingView(TypedDict):
     check: stable name of the check, for programs
     where: "cluster", or a kind and a name like "node a" or "job default/x"
     advice: what to do, if possible with a command
+    last_line: the error line of the run that has failed; missing: there is none
+    repair: the advice as data; missing unless the finding is one of /v1/problems
     """
 
     severity: Literal["critical", "warning", "note"]
@@ -76,6 +79,8 @@ class FindingView(TypedDict):
     where: str
     what: str
     advice: str
+    last_line: NotRequired[str]
+    repair: NotRequired[RepairView]
 
 
 class Diagnosis(TypedDict):
@@ -83,9 +88,11 @@ class Diagnosis(TypedDict):
 
     node: the answering node
     leader: null if the node knows no leader
+    verdict: how the cluster is doing, as in /v1/problems; missing if the scope is one node
     """
 
     node: str
+    verdict: NotRequired[Verdict]
     leader: str | None
     term: Count
     index: Count

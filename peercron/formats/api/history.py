@@ -11,6 +11,7 @@ from peercron.formats.api.endpoint import Endpoint, Reads
 from peercron.formats.api.field_types import Count, Instant, Key, Query, ValueOf, parsed_by
 from peercron.formats.api.jobs import JOB
 from peercron.formats.api.parameters import OF_JOB, After, Limit, OnlyJob, QueryInstant, instant_ms
+from peercron.formats.api.repairs import RepairView
 from peercron.formats.api.runs import States
 from peercron.units import parse_duration_ms
 
@@ -146,6 +147,7 @@ class ReportTrouble(TypedDict):
         of the run; for all other kinds: when the trouble began
     count: how often it happened: for example, how many slots of the job failed
     command: a command that helps; empty: there is none
+    repair: that command as data; missing: there is none
     run: id of a run or slot that had the trouble; empty if no run or slot is involved
     wrong: true if it still needs attention
     """
@@ -156,6 +158,7 @@ class ReportTrouble(TypedDict):
     count: Count
     why: str
     command: str
+    repair: NotRequired[RepairView]
     run: str
     wrong: bool
 

@@ -16,6 +16,7 @@ from peercron.formats.api.jobs import PauseView
 from peercron.formats.api.locks import LockView
 from peercron.formats.api.parameters import OnlyNamespace
 from peercron.formats.api.queues import QueueView
+from peercron.formats.api.repairs import Verdict
 from peercron.formats.api.streams import EventView
 
 #: Maximum number of rows in each table of the overview.
@@ -251,11 +252,13 @@ class JobsByNamespace(TypedDict):
 class Navigation(TypedDict):
     """The numbers that every page of the dashboard shows.
 
+    verdict: how the cluster is doing, as in /v1/problems
     problems: number of the open problems, grouped as in /v1/problems, without silenced ones
     namespaces: sorted by name; if there are too many, those with failing jobs are kept
     more_namespaces: number of the namespaces that are left out
     """
 
+    verdict: NotRequired[Verdict]
     problems: Count
     silenced: Count
     jobs: Count

@@ -10,6 +10,7 @@ from peercron.formats.api.field_types import Count, Instant, Key, Query
 from peercron.formats.api.history import SINCE, MissingTime, Since
 from peercron.formats.api.overview import ComingSlot, RecentSlot, polled
 from peercron.formats.api.parameters import QueryDuration
+from peercron.formats.api.repairs import RepairView, Verdict
 
 #: Maximum number of steps in the period of the activity.
 STEPS_MAX: Final = 400
@@ -28,6 +29,8 @@ class AffectedJob(TypedDict):
     also: the kinds of its other open alerts that follow from this problem
     application: true if only its application can start its runs
     live: true if it has a run that has not ended
+    open_slots: number of its slots whose work is still undone
+    repair: null: a repair is under way
     """
 
     key: Key
@@ -46,6 +49,8 @@ class AffectedJob(TypedDict):
     application: bool
     live: bool
     slots: list[RecentSlot]
+    open_slots: NotRequired[Count]
+    repair: NotRequired[RepairView | None]
 
 
 class StoppedFlow(TypedDict):
@@ -64,12 +69,14 @@ class PrecedingChange(TypedDict):
     """An edit of a job between its last success and its first failure.
 
     by: name of the access token; empty: unknown
+    repair: restores the revision before the edit; missing: that is not possible, or the edit has been undone
     """
 
     job: Key
     at: Instant
     by: str
     revision_number: Count
+    repair: NotRequired[RepairView]
 
 
 class ProblemGroup(TypedDict):
@@ -81,6 +88,7 @@ class ProblemGroup(TypedDict):
     reason: of several jobs, that of the first
     last_line: the error line; empty: there is none
     command: a command that helps the first job or the subject; empty: there is none
+    repair: that command as data; null: there is none
     silenced_until: missing unless a silence stops its alerts
     jobs: some of the jobs that have it, sorted by key; empty: its subject is no job
     job_count: number of all jobs that have it
@@ -94,6 +102,7 @@ class ProblemGroup(TypedDict):
     reason: str
     last_line: str
     command: str
+    repair: NotRequired[RepairView | None]
     silenced_until: NotRequired[Instant]
     flow: NotRequired[StoppedFlow]
     change: NotRequired[PrecedingChange]
@@ -119,6 +128,7 @@ class EndedProblem(TypedDict):
 class Problems(TypedDict):
     """The open problems, and those that have ended by themselves.
 
+    verdict: how the cluster is doing; silenced problems count too
     problems: failures first, each kind with the newest first; silenced ones last
     total: number of all problems that are not silenced
     more: number of the problems that are left out
@@ -129,6 +139,7 @@ class Problems(TypedDict):
     history_error: why this node cannot read its history; empty: it can
     """
 
+    verdict: NotRequired[Verdict]
     problems: list[ProblemGroup]
     total: Count
     silenced: Count
@@ -160,6 +171,7 @@ class RunningRun(TypedDict):
     overdue: true if it breaks `expect.end`, or takes much longer than usual
     shards: number of its shards; 0: it has none
     on_hosts: true if each shard belongs to one host
+    disconnected: true if it or a shard has an attempt whose node has lost the cluster; else missing
     """
 
     id: str
@@ -170,6 +182,7 @@ class RunningRun(TypedDict):
     shards: Count
     ended_shards: Count
     on_hosts: bool
+    disconnected: NotRequired[bool]
 
 
 class Activity(TypedDict):

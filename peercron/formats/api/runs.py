@@ -10,6 +10,7 @@ from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import ANYTHING, TEXT, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
 from peercron.formats.api.field_types import Count, Instant, JsonObject, Key, Number, Query, ValueOf, parsed_by
 from peercron.formats.api.parameters import After, Limit, OnlyJob
+from peercron.formats.api.repairs import RepairView
 from peercron.system.config.fields import nearest
 
 
@@ -29,6 +30,7 @@ class AttemptView(TypedDict):
     lost_after_ms: for how long it goes on after its node has lost the cluster; missing: not at all
     disconnected: true if it is live, but its node has lost the cluster; else missing
     moves_at: the earliest instant at which a disconnected attempt counts as lost; a change of leader postpones it
+    repair: confirms that the host of a disconnected attempt is off; else missing
     """
 
     n: Number
@@ -49,6 +51,7 @@ class AttemptView(TypedDict):
     lost_after_ms: NotRequired[Count]
     disconnected: NotRequired[bool]
     moves_at: NotRequired[Instant]
+    repair: NotRequired[RepairView]
 
 
 class ShardView(TypedDict):
@@ -181,6 +184,7 @@ class RunView(TypedDict):
     absent: the first 64 nodes that should have had a shard and got none; missing: there is none
     asked: in mode contend: nodes that have not answered yet whether they can take the run
     barrier_opened_at: for a job with `sync`, when the ready shards were allowed to start; null while they wait
+    repair: what does the work that an ended run has left undone; only in GET /v1/runs/{id}; missing: nothing does
     flow: id of the flow that it belongs to; empty: none
     revision_number: number of the job's revision with which the run began; missing: not known, or it has not begun
     """
@@ -216,6 +220,7 @@ class RunView(TypedDict):
     asked: NotRequired[list[str]]
     barrier_opened_at: NotRequired[Instant | None]
     revision_number: NotRequired[Count]
+    repair: NotRequired[RepairView]
 
 
 @final

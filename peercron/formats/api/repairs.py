@@ -1,0 +1,50 @@
+"""Repairs: what ends a problem, as data. A terminal prints the command, and a page draws a button."""
+
+from typing import Literal, NotRequired, TypedDict
+
+from peercron.formats.api.field_types import Count, Instant, Key
+
+#: How a cluster is doing. "attention": only jobs and queues have problems; "degraded": a member or a worker has one.
+Verdict = Literal["healthy", "attention", "degraded", "no_leader"]
+RepairKind = Literal[
+    "retry_run",
+    "retry_failed_parts",
+    "retry_flow",
+    "backfill",
+    "run_job",
+    "replay_queue",
+    "confirm_down",
+    "restore_revision",
+    "look",
+]
+
+
+class RepairView(TypedDict):
+    """The next step that ends a problem once its cause is gone. It repeats no work that has succeeded.
+
+    kind: "look" changes nothing: no request repairs the problem, and the command shows more about it
+    command: the same step for a shell
+    job: the job that the step concerns; for a backfill of a flow, its first job
+    run: id of the run to retry, or to look at
+    flow: id of the flow to retry, or to look at
+    first_slot: where a backfill begins
+    last_slot: where it ends
+    queue: the queue whose dead letters are replayed
+    node: the member or the worker to confirm down, or to look at
+    node_kind: which of the two that node is
+    group: the group of workers to look at
+    revision_number: the revision to restore
+    """
+
+    kind: RepairKind
+    command: str
+    job: NotRequired[Key]
+    run: NotRequired[str]
+    flow: NotRequired[str]
+    first_slot: NotRequired[Instant]
+    last_slot: NotRequired[Instant]
+    queue: NotRequired[Key]
+    node: NotRequired[str]
+    node_kind: NotRequired[Literal["member", "worker"]]
+    group: NotRequired[str]
+    revision_number: NotRequired[Count]
