@@ -1,0 +1,139 @@
+"""Finds the error line: the line of a failed program's output that says why it failed.
+
+Each row of the output gets a `Rank`, and the last row of the highest rank is the error line. So neither a stack trace,
+nor a tool's summary, nor a clean-up hides the cause. No replicated data depends on these rules: they may change freely.
+
+Every pattern is anchored, or has only bounded repeats. So the time is linear in the length of the output.
+"""
+
+from __future__ import annotations
+
+import re
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+from peercron.core.terminal_text import shown_line
+
+
+class Rank(IntEnum):
+    """How much a row says about a failure."""
+
+    #: A stack frame, a hint, or the summary of a tool such as `make`.
+    TRAILER = 0
+    PLAIN = 1
+    #: Says that something has failed, but not why: "backup failed". Or it may be the error of a clean-up.
+    VAGUE = 2
+    CAUSE = 3
+
+
+class ErrorLine(NamedTuple):
+    """The error line of an output. Without any text in the output, `text` is empty and `number` is 0."""
+
+    text: str = ""
+    #: Whether the line looks like an error and names a cause. Only then do equal lines mean equal failures.
+    is_error: bool = False
+    #: Number of the line in the output, from 1.
+    number: int = 0
+
+
+def _any_of(*patterns: str, flags: int = 0) -> re.Pattern[str]:
+    return re.compile("|".join(patterns), re.ASCII | flags)
+
+
+#: These match at the start of a row without its indentation.
+_TRAILER: Final = _any_of(
+    r"\W*+$",  # carets, braces and rules
+    r"\.\.\. \d++ (?:bytes|more|common frames)",
+    r"(?i:hint|note|help|detail|context|usage|suppressed):|LINE \d++:|Try '|For more information|\(Use `node ",
+    r"at \S++(?: \(|$)|at (?:async|new) |File \"|Traceback \(most|(?:raise|throw) ",
+    r"During handling of the above|The above exception was|Node\.js v\d|Require stack:",
+    r"goroutine \d++ \[|created by |\[signal SIG|panic\(|[\w./*()-]++(?<=\))$|[\w./-]++\.[\w.*()]++(?:\{?0x|\.\.\.\))",
+    r"stack backtrace:|Caused by:$|exit status \d++$",
+    r"g?make(?:\[\d++\])?: (?:\*\*\* (?:\[|Waiting|Deleting)|Leaving|Entering|Target )",
+    r"BEGIN failed--|Compilation failed in require|Execution of \S++ aborted",
+    r"tar: (?:Exiting with failure|Error is not recoverable|Child returned|Error exit delayed)",
+    r"Please make sure you have the correct access|and the repository exists",
+    r"\++ ",  # the trace of `sh -x`
+)
+#: The texts of errno, and the words in which other programs give such causes.
+_CAUSE_WORDS: Final = _any_of(
+    r"\b(?:no such |no space left|not permitted|denied|refused|reset by peer|timed out|unreachable|no route to host"
+    r"|not found|does not exist|already (?:exists|in use)|file exists|(?:is|not) a directory|directory not empty"
+    r"|read-only file|too many (?:open|levels|links)|too (?:large|long)|quota exceeded|broken pipe|out of memory"
+    r"|cannot allocate|resource busy|temporarily unavailable|input/output error|bad file descriptor|stale file handle"
+    r"|invalid argument|exec format error|text file busy|name or service not known|deadline exceeded"
+    r"|unbound variable|parameter (?:null or )?not set|bad substitution|syntax error|division by|unexpected e(?:of|nd))",
+    flags=re.IGNORECASE,
+)
+_ERROR_WORDS: Final = _any_of(
+    r"(?<![\w/.-])(?i:error|fatal|panic|panicked|failed|failure|exception|critical|aborted|aborting"
+    r"|cannot|can't|could not|couldn't|unable to|invalid)(?![\w/=-]|\.\w)",
+    r"[a-z](?:Error|Exception)\b",
+    r"^curl: \(\d|^g?make(?:\[\d++\])?: \*\*\*| line \d{1,9}\.$|\b(?:Segmentation fault|Killed)\b",
+)
+_EXCEPTION: Final = _any_of(r"(?:\[cause\]: |\| |Caused by: )?[\w.$]*+(?:(?<=Error)|(?<=Exception))(?: \[\w++\])?: ")
+#: A row that calls itself harmless, or that counts no errors.
+_HARMLESS: Final = _any_of(
+    r"^.{0,40}?\b(?:DEBUG|INFO|NOTICE|WARN|(?i:warning))\b",
+    r"[a-z]Warning: |\(ignored\)$",
+    r"(?i:\b(?:0|no|without) (?:error|fail)|\b(?:error|failed|failure)\"?: ?(?:0|null|none|false)\b)",
+)
+_VAGUE: Final = _any_of(
+    r"(?:\b(?i:failed|failure|aborted|aborting|exiting)|Error|Exception|ERROR)\W{0,4}$",
+    r"(?i:\b(?:exit(?:ed)?|non-zero)(?: with)?(?: exit)? (?:code|status)|\bcommand failed|\bfailed (?:at|on) line)",
+    r"(?i:\bfailed to [^:]{0,80}$|\berrors? occurred\W{0,4}$)",
+    r"^rsync error: |^fatal: Could not read from remote|^error: (?:aborting due|could not compile)",
+    r"\b(?:Segmentation fault|Killed)\b",
+)
+_CLEAN_UP: Final = _any_of(r"(?:^|: )(?:rm|rmdir|kill|umount): ")
+
+
+def find_error_line(output: str) -> ErrorLine:
+    r"""Return the error line of an output, as a terminal shows it and without its indentation.
+
+    >>> find_error_line("copying\ncp: error writing 'a': No space left on device\ncleaning up\n")
+    ErrorLine(text="cp: error writing 'a': No space left on device", is_error=True, number=2)
+    >>> find_error_line("3 invoices have no customer\nmake: *** [Makefile:2: check] Error 1\n")
+    ErrorLine(text='3 invoices have no customer', is_error=False, number=1)
+    """
+    best, best_rank, below = ErrorLine(), -1, ""
+    lines = output.split("\n")
+    for number in range(len(lines), 0, -1):
+        for row in reversed(shown_line(lines[number - 1]).split("\n")):
+            if not (text := row.strip()):
+                continue
+            rank = _rank(text, is_indented=row[0].isspace())
+            if rank >= Rank.VAGUE and text.endswith(":") and below:
+                # The message follows its heading, as after Rust's "panicked at main.rs:2:5:".
+                text = f"{text} {below}"
+                rank = max(Rank.VAGUE, _rank(text, is_indented=False))
+            if rank is Rank.CAUSE:
+                return ErrorLine(text, True, number)
+            if rank > best_rank:
+                best, best_rank = ErrorLine(text, False, number), rank
+            below = "" if _TRAILER.match(row.strip()) else row.strip()
+    return best
+
+
+def _rank(text: str, *, is_indented: bool) -> Rank:
+    if _TRAILER.match(text):
+        return Rank.TRAILER
+    has_cause = bool(_CAUSE_WORDS.search(text))
+    # An indented row is mostly source code, or a field of an exception.
+    if is_indented and not _EXCEPTION.match(text) and not (has_cause and text[-1] not in ",;'\"{"):
+        return Rank.TRAILER
+    if not (has_cause or _ERROR_WORDS.search(text)) or (_HARMLESS.search(text) and not _EXCEPTION.match(text)):
+        return Rank.PLAIN
+    is_vague = _CLEAN_UP.search(text) or (not has_cause and _VAGUE.search(text))
+    return Rank.VAGUE if is_vague else Rank.CAUSE
+
+
+def shortened(line: str, chars_max: int) -> str:
+    """Return a line of at most `chars_max` characters. The middle is left out, because the cause is often at the end.
+
+    >>> shortened("cannot open /srv/exports/2026/03/orders.csv: Permission denied", 40)
+    'cannot open /srv/exp…: Permission denied'
+    """
+    if len(line) <= chars_max:
+        return line
+    return f"{line[: chars_max // 2]}…{line[len(line) - (chars_max - 1) // 2 :]}"
