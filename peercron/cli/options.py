@@ -18,6 +18,7 @@ from peercron.system.text.decoding import TextError, decode_text
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from peercron.cli.terminal.time_zones import Zone
     from peercron.client import Connection
     from peercron.client.application import Location
     from peercron.formats.api.endpoint import Endpoint, In, Out
@@ -45,6 +46,22 @@ class Options:
     color: str = "auto"
     quiet: bool = False
     verbose: int = 0
+    _zone: Zone | None = None
+
+    @property
+    def zone(self) -> Zone:
+        """The time zone of the output, and of local times in options: that of this host, or the one of `use_zone`."""
+        if self._zone is None:
+            from peercron.cli.terminal.time_zones import zone_of_host  # imported here, because --help needs no zones
+
+            self._zone = zone_of_host()
+        return self._zone
+
+    def use_zone(self, name: str) -> None:
+        """Choose the time zone of a job's schedule. A command does this before it prints or reads an instant."""
+        from peercron.cli.terminal.time_zones import named_zone
+
+        self._zone = named_zone(name)
 
     @property
     def addresses(self) -> tuple[str, ...]:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import io
 import json
 import os
+import re
 import shlex
 import shutil
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from itertools import chain
 from typing import Any, Final, TypeVar, cast
 
@@ -25,6 +27,8 @@ Row = Mapping[str, Any]
 R = TypeVar("R", bound=Mapping[str, object])
 #: Text beside a label is never wrapped to fewer cells.
 WRAPPED_WIDTH_MIN: Final = 24
+#: A cell with an instant of `format_instant`. One word may come before it, such as an outcome.
+_INSTANT_CELL: Final = re.compile(r"(?:\w+ )?(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:Z|[+-]\d\d:\d\d))")
 
 
 def terminal_width(options: Options, *, err: bool = False) -> int:
@@ -179,13 +183,29 @@ def wrapped(text: str, indent: int) -> str:
 
 
 def print_table(options: Options, pages: Iterable[Sequence[R]], columns: Sequence[Column[R]]) -> None:
-    """Print aligned columns page by page, with colors if they are enabled. On a terminal, they fit its width."""
+    """Print aligned columns page by page, with colors if they are enabled. On a terminal, they fit its width.
+
+    The title of each column of instants names the time zone.
+    """
     shown = [column for column in columns if options.output == "wide" or not column.wide]
     cells = ([[printable(column.text(row)) for column in shown] for row in rows] for rows in pages)
+    first = next(filter(None, cells), [])
+    titled = [_with_zone(options, column, [row[n] for row in first]) for n, column in enumerate(shown)]
     if room := terminal_width(options):
-        _print_fitted_table(options, cells, shown, room)
+        _print_fitted_table(options, chain([first], cells), titled, room)
     else:
-        _print_whole_table(options, cells, [column.title for column in shown])
+        _print_whole_table(options, chain([first], cells), [column.title for column in titled])
+
+
+def _with_zone(options: Options, column: Column[R], cells: Sequence[str]) -> Column[R]:
+    """Add the output's zone to the title of a column of instants. In UTC, the Z of each instant is name enough."""
+    instant = next((found[1] for found in map(_INSTANT_CELL.fullmatch, cells) if found), None)
+    if column.below or instant is None or options.zone.name == "UTC":
+        return column
+    with suppress(ValueError):  # a user's text may look like an instant
+        if options.zone.word(instant) == instant:
+            return replace(column, title=f"{column.title} ({options.zone.name})")
+    return column
 
 
 def _print_whole_table(options: Options, pages: Iterable[list[list[str]]], titles: Sequence[str]) -> None:
@@ -306,31 +326,24 @@ def print_result(options: Options, row: Row, text: str, name: str = "name") -> N
         print_record(options, row, (), name)
 
 
-def format_instant(instant: str | None, options: Options, timezone: str = "UTC") -> str:
-    """Format an instant: relative to now if colors are on, otherwise as a time in `timezone`. None becomes a dash."""
+def format_instant(instant: str | None, options: Options) -> str:
+    """Format an instant for a cell: relative to now if colors are on, otherwise in the zone of the output.
+
+    None becomes a dash.
+    """
     if instant is None:
         return "–"
     if not uses_colors(options):
-        return local_time(instant, timezone)
+        return options.zone.word(instant)
     from peercron.clock import SystemClock
     from peercron.units import parse_instant_ms
 
     return relative_time(parse_instant_ms(instant) - SystemClock().wall_ms())
 
 
-def local_time(instant: str, timezone: str) -> str:
-    """Convert an instant from the API to a time zone, and leave out fractions of a second.
-
-    >>> local_time("2026-12-24T01:00:00.000Z", "Europe/Berlin")
-    '2026-12-24T02:00:00+01:00'
-    """
-    from datetime import datetime
-
-    from peercron.core.schedule.zones import zone_named
-
-    at = datetime.fromisoformat(instant).replace(microsecond=0)
-    zone = zone_named(timezone)
-    return (at.astimezone(zone) if zone is not None else at).isoformat().replace("+00:00", "Z")
+def instant_in_words(instant: str | None, options: Options) -> str:
+    """Format an instant for a sentence or a record: like `format_instant`, but with the name of the time zone."""
+    return format_instant(instant, options) if instant is None or uses_colors(options) else options.zone.phrase(instant)
 
 
 def with_full_names(key: str, rows: Sequence[R]) -> list[R]:

@@ -150,12 +150,12 @@ def zone_of(row: JobView) -> str:
 def _next(row: JobView, options: Options) -> str:
     if row["paused"] and row["next"] is None and terminal_width(options):  # the column STATE may be dropped
         return "paused"
-    return format_instant(row["next"], options, zone_of(row))
+    return format_instant(row["next"], options)
 
 
 def _last(row: JobView, options: Options) -> str:
     last = row.get("last")
-    return f"{last['outcome']} {format_instant(last['decided_at'], options, zone_of(row))}" if last else "–"
+    return f"{last['outcome']} {format_instant(last['decided_at'], options)}" if last else "–"
 
 
 @job.command()
@@ -165,6 +165,7 @@ def show(name: str) -> None:
     """Show the definition and the state of one job."""
     options = options_of()
     row: JobView = options.get(job_path(name))
+    options.use_zone(zone_of(row))
     hidden = ("last", "next", "name", "namespace", "key")
     lines = [("job", row["key"]), *((key, _value_text(value)) for key, value in row.items() if key not in hidden)]
     if "references" in (http := row.get("http", {})):
@@ -173,7 +174,7 @@ def show(name: str) -> None:
         checks: HealthList = options.get("/v1/health", job=row["key"])
         health = summary_by_node(checks["health"], of_one_job=True)
         lines += [(f"health of {node}", summary) for node, summary in health.items()]
-    lines += [("next", format_instant(row["next"], options, zone_of(row))), ("last", _last(row, options))]
+    lines += [("next", format_instant(row["next"], options)), ("last", _last(row, options))]
     print_record(options, row, lines)
 
 

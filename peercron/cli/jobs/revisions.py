@@ -12,7 +12,6 @@ from peercron.cli.options import Options, common, confirm, options_of, yes_optio
 from peercron.cli.output import (
     Column,
     fitted,
-    local_time,
     print_message,
     print_record,
     print_result,
@@ -59,9 +58,10 @@ def revisions(name: str, numbers: tuple[int, ...]) -> None:
 
 
 def _print_list(options: Options, answer: RevisionList) -> None:
+    zone = options.zone
     columns: tuple[Column[RevisionView], ...] = (
         Column("REV", lambda row: str(row["number"])),
-        Column("TIME (UTC)", lambda row: row["at"][:16].replace("T", " ") if row["at"] else "–"),
+        Column(f"TIME ({zone.name})", lambda row: f"{zone.local(row['at']):%Y-%m-%d %H:%M}" if row["at"] else "–"),
         Column("AUTHOR", lambda row: row["author"] or "–", priority=1),
         Column("SOURCE", lambda row: row["source"] or "–", wide=True),
         Column("RUNS", lambda row: str(row.get("runs", "–")), priority=3),
@@ -74,7 +74,7 @@ def _print_list(options: Options, answer: RevisionList) -> None:
 def _print_revision(options: Options, row: RevisionWithDefinition) -> None:
     lines = [
         ("revision", f"{row['number']}{' (current)' * row['current']}"),
-        ("time", local_time(row["at"], "UTC") if row["at"] else ""),
+        ("time", options.zone.phrase(row["at"]) if row["at"] else ""),
         ("author", row["author"]),
         ("source", row["source"]),
         ("runs", f"{row['runs']}, {row['failed']} failed" if "runs" in row else ""),
