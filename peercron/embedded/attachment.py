@@ -1,37 +1,23 @@
-"""A process's connection to the node of its host. `daemon.host_node.connections` is the other end.
-
-A message is one JSON object on a line, and its key "is" names its kind. Old and new releases meet here during a
-deployment. So keys keep their meaning, and both ends ignore what they do not know.
-
-| from    | kind    | says |
-|---------|---------|------|
-| process | hello   | the `Identity` of the node that it asks for, and whether it is a server's worker |
-| node    | node    | the node's address and URLs; it is sent again when they change |
-| node    | log     | a line of the node's log, for one of the processes |
-| node    | replace | the node ends; `by_you` says whether this process starts the next one |
-| process | bye     | it leaves; the node closes the connection at once, or by ending if it ends with this process |
-
-All other kinds are about jobs; see `in_process_jobs`.
-"""
+"""A process's connection to the node of its host. `host_node.connections` is the other end."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 import socket
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 from peercron.client.application import Application
 from peercron.embedded import node_socket, server_processes
 from peercron.embedded.node_process import NodeStarter, closed_in_children
 from peercron.embedded.node_socket import LINE_BYTES_MAX
 from peercron.embedded.node_spec import NodeSpec
+from peercron.execution.attached import messages
+from peercron.execution.attached.messages import Message
 
-Message = dict[str, Any]
 #: Pause between two tries to connect to a node or to start one, and the longer pause after an error.
 POLL_S, RETRY_S = 0.05, 1.0
 #: Longest wait for the exit of a node. One that was killed closes its connections before it frees its memory.
@@ -96,7 +82,7 @@ class Attachment:
             return
         try:
             if self._writer is not None:
-                self._send({"is": "bye"})
+                self._send(messages.Bye())
                 await asyncio.wait([self._task], timeout=NODE_END_S)
         finally:
             self._task.cancel()
@@ -155,14 +141,14 @@ class Attachment:
         reader, writer = await asyncio.open_unix_connection(sock=connection, limit=LINE_BYTES_MAX)
         self._writer = writer
         try:
-            hello = {"identity": self._spec["identity"], "may_replace": self._may_replace}
-            self._send({"is": "hello", "is_server_worker": server_processes.is_worker(), **hello})
+            identity, is_worker = self._spec["identity"], server_processes.is_worker()
+            self._send(messages.Hello(identity, may_replace=self._may_replace, is_server_worker=is_worker))
             self._jobs.connected(self._send)
             with suppress(OSError, ValueError):
                 while (line := await reader.readline()).endswith(b"\n"):
-                    message = json.loads(line)
                     try:
-                        self._receive(message)
+                        if (message := messages.decode(line)) is not None:
+                            self._receive(message)
                     except Exception:
                         log.exception("this process could not handle a message of its node")
         finally:
@@ -174,30 +160,30 @@ class Attachment:
 
     def _send(self, message: Message) -> None:
         if self._writer is not None and not self._writer.is_closing():
-            self._writer.write(json.dumps(message, separators=(",", ":")).encode() + b"\n")
+            self._writer.write(messages.encode(message))
             if self._writer.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
                 self._writer.transport.abort()
 
     def _receive(self, message: Message) -> None:
-        match message["is"]:
-            case "node":
-                self._on_node(message["address"], message["urls"])
-                if message["serves"]:
+        match message:
+            case messages.Announce():
+                self._on_node(message.address, message.urls)
+                if message.serves:
                     self._application.has_failed = False
                 self._answered.set()
-            case "log":
+            case messages.LogLine():
                 _log_for_node(message)
-            case "replace":
-                self._yield_s = 0.0 if message["by_you"] else YIELD_S
+            case messages.Replace():
+                self._yield_s = 0.0 if message.by_you else YIELD_S
             case _:
                 self._jobs.receive(message)
 
 
-def _log_for_node(message: Message) -> None:
+def _log_for_node(message: messages.LogLine) -> None:
     """Pass a line to the application's handlers, whatever the level of its loggers is: --log-level has chosen it."""
-    if message["is_json"] or not node_log.hasHandlers():
+    if message.is_json or not node_log.hasHandlers():
         with suppress(OSError, ValueError, AttributeError):  # the program has no standard error
-            sys.stderr.write(f"{message['line']}\n")
+            sys.stderr.write(f"{message.line}\n")
             sys.stderr.flush()
-    elif message["level"] >= node_log.level:
-        node_log.handle(node_log.makeRecord(node_log.name, message["level"], "node", 0, message["text"], (), None))
+    elif message.level >= node_log.level:
+        node_log.handle(node_log.makeRecord(node_log.name, message.level, "node", 0, message.text, (), None))

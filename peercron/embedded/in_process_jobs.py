@@ -1,4 +1,4 @@
-"""An application's side of all messages about jobs; `execution.attached` lists them.
+"""An application's side of all messages about jobs; `execution.attached.messages` has them.
 
 It declares the jobs, runs the attempts that the node sends, and logs the failures of all others. Attempts outlive the
 connection: their results wait here until a node has them in its log.
@@ -13,13 +13,16 @@ import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Final
 
 from peercron.clock import SystemClock
 from peercron.embedded.job_modules import JobModules
 from peercron.embedded.job_runs import Ending, JobRun, JobRunner, log_failure
 from peercron.execution import reasons
+from peercron.execution.attached import messages
 from peercron.execution.attached.declarations import Declaration
+from peercron.execution.attached.messages import Ended, Message
 from peercron.execution.attached.records import lock_record
 from peercron.execution.constants import REASON_CHARS_MAX
 from peercron.execution.job_classes.work import result_of
@@ -27,8 +30,6 @@ from peercron.execution.outputs.output import Output
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.system.text.exception_json import exception_json
 from peercron.system.text.masking import NO_MASK
-
-Message = dict[str, Any]
 
 #: If this process has had no node for this long, it cancels its attempts: the cluster may have given them away.
 NODE_AWAY_S: Final = 30.0
@@ -59,16 +60,16 @@ if hasattr(os, "register_at_fork"):
 class _Attempt:
     """An attempt that this process holds: it runs, or its result waits for the node."""
 
-    def __init__(self, message: Message) -> None:
-        self.key: str = message["key"]
+    def __init__(self, message: messages.Run) -> None:
+        self.key = message.key
         self.run: JobRun | None = None
-        #: The messages `begun` and `ended`, which the next node may ask for.
+        #: The messages `Begun` and `Ended`, which the next node may ask for.
         self.reports: list[Message] = []
         self.mask = NO_MASK
         #: The outcome and the reason with which the attempt was cancelled.
         self.cancelled: tuple[str, str] | None = None
         self.is_over = self.is_forgotten = False
-        self._output, self._lock, self._pid = Output(message["output"]), threading.RLock(), os.getpid()
+        self._output, self._lock, self._pid = Output(message.output), threading.RLock(), os.getpid()
         self._record = -1
 
     def lock(self, record: str) -> None:
@@ -144,24 +145,23 @@ class ApplicationJobs:
 
     def receive(self, message: Message) -> None:
         """Handle a message of the node."""
-        attempt = self._attempts.get(message.get("key", ""))
-        match message["is"]:
-            case "run" if attempt is None:
+        match message:
+            case messages.Run(key) if key not in self._attempts:
                 self._start(message)
-            case "cancel" if attempt is not None:
-                attempt.cancel(message["outcome"], message["reason"])
-            case "report" if attempt is not None:
+            case messages.Cancel(key) if attempt := self._attempts.get(key):
+                attempt.cancel(message.outcome, message.reason)
+            case messages.Report(key) if attempt := self._attempts.get(key):
                 for report in attempt.reports:
                     self._send(report)
-            case "forget" if attempt is not None:
+            case messages.Forget(key) if attempt := self._attempts.get(key):
                 attempt.is_forgotten = True
                 self._drop_if_done(attempt)
-            case "describe":
-                found = [self._modules.describe(module, message["keys"]) for module in message["modules"]]
-                self._send({"is": "described", "modules": found})
-            case "failed":
+            case messages.Describe():
+                found = [self._modules.describe(module, message.keys) for module in message.modules]
+                self._send(messages.Described(found))
+            case messages.Failed():
                 _log_report(message)
-            case _:  # a kind of a newer release, or about an attempt that is over
+            case _:  # about an attempt that is over
                 pass
 
     async def stop(self, wait_s: float) -> None:
@@ -170,7 +170,7 @@ class ApplicationJobs:
         A job that ignores its cancellation goes on. Its attempt then lasts until it returns or this process exits.
         """
         self._is_leaving = True
-        self._send({"is": "leaving"})
+        self._send(messages.Leaving())
         for pending in (self._loading, self._node_away):
             if pending is not None:
                 pending.cancel()
@@ -212,16 +212,15 @@ class ApplicationJobs:
 
     def _declare(self) -> None:
         if self._declaration is not None:
-            facts = {"declaration": self._declaration, "held": list(self._attempts), "is_leaving": self._is_leaving}
-            self._send({"is": "declare", **facts})
+            self._send(messages.Declare(self._declaration, list(self._attempts), self._is_leaving))
 
     def _send(self, message: Message) -> None:
         if self._connection is not None:
             self._connection(message)
 
     def _report(self, attempt: _Attempt, message: Message) -> None:
-        attempt.reports.append(message | {"key": attempt.key})
-        self._send(attempt.reports[-1])
+        attempt.reports.append(message)
+        self._send(message)
 
     def _cancel_all(self, reason: str) -> None:
         for attempt in self._attempts.values():
@@ -234,11 +233,11 @@ class ApplicationJobs:
 
     # One attempt.
 
-    def _start(self, message: Message) -> None:
-        attempt = self._attempts[message["key"]] = _Attempt(message)
-        launch, work = message["launch"], message["work"]
+    def _start(self, message: messages.Run) -> None:
+        attempt = self._attempts[message.key] = _Attempt(message)
+        launch, work = message.launch, message.work
         if refusal := self._refusal(attempt, message):
-            self._end(attempt, *refusal, never_started=True, was_cancelled=False)
+            self._end(attempt, Ended(attempt.key, *refusal, never_started=True, was_cancelled=False))
             return
         kind, variables = self._modules.find(work["target"]), launch["variables"]
         assert kind is not None
@@ -247,29 +246,29 @@ class ApplicationJobs:
             client = ClusterClient(variables, work["ca"], waits_for_cluster=work["waits_for_cluster"])
             context = context_from(variables, work, client)
         except Exception as error:  # noqa: BLE001 - for example a missing secret; the node must get an end
-            self._end(attempt, "failed", f"cannot start: {error}", was_cancelled=False)
+            self._end(attempt, Ended(attempt.key, "failed", f"cannot start: {error}", was_cancelled=False))
             return
         started_ms = SystemClock().wall_ms()
-        self._report(attempt, {"is": "begun", "started_ms": started_ms})
+        self._report(attempt, messages.Begun(attempt.key, started_ms))
         attempt.run = self._runner.start(kind, context, attempt.write, tuple(launch.get("success_codes", ())))
         task = asyncio.create_task(self._finish(attempt, attempt.run, client, work, started_ms))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    def _refusal(self, attempt: _Attempt, message: Message) -> tuple[str, str] | None:
+    def _refusal(self, attempt: _Attempt, message: messages.Run) -> tuple[str, str] | None:
         """Lock the attempt's record. Returns an outcome and a reason if the attempt cannot start here."""
         if self._is_leaving:
             return "lost", reasons.not_started(reasons.APPLICATION_STOPPED)
-        if self._modules.find(target := message["work"]["target"]) is None:
+        if self._modules.find(target := message.work["target"]) is None:
             return "refused", f"in_process: this application has not imported {target}"
         try:
-            attempt.lock(message["record"])
+            attempt.lock(message.record)
         except OSError as error:
             return "lost", reasons.not_started(error.strerror or str(error))
         return None
 
     async def _finish(
-        self, attempt: _Attempt, run: JobRun, client: ClusterClient, work: Message, started_ms: int
+        self, attempt: _Attempt, run: JobRun, client: ClusterClient, work: dict[str, Any], started_ms: int
     ) -> None:
         ending: Ending = await asyncio.shield(run.task)
         result, dropped = result_of(ending.returned, work)
@@ -282,28 +281,37 @@ class ApplicationJobs:
         with suppress(Exception):  # the job has ended: an error here must not change its outcome
             async with asyncio.timeout(CLOSE_S):
                 await client.close()
-        facts = {"exit_code": ending.exit_code, "was_cancelled": ending.was_cancelled, "is_logged": ending.is_logged}
         raised = ""
         if work.get("is_call") and ending.raised is not None:
             raised = exception_json(ending.raised[0], attempt.mask.text(ending.raised[1]))
-        self._end(attempt, outcome, reason, raised=raised, result=result, started_ms=started_ms, **facts)
+        ended = Ended(
+            attempt.key,
+            outcome,
+            reason,
+            started_ms=started_ms,
+            exit_code=ending.exit_code,
+            was_cancelled=ending.was_cancelled,
+            is_logged=ending.is_logged,
+            result=result,
+            raised=raised,
+        )
+        self._end(attempt, ended)
 
-    def _end(self, attempt: _Attempt, outcome: str, reason: str, **facts: object) -> None:
+    def _end(self, attempt: _Attempt, ended: Ended) -> None:
         tail, error = attempt.finish_output()
         # The node closes a connection with too long a message, and would get the same one on each new connection.
-        reason = attempt.mask.text(reason)[:REASON_CHARS_MAX]
+        reason = attempt.mask.text(ended.reason)[:REASON_CHARS_MAX]
         reason = reasons.with_warning(reason, f"output lost: {error}" if error else "")
-        ended = {"outcome": outcome, "reason": reason, "output_tail": tail, "finished_ms": SystemClock().wall_ms()}
-        self._report(attempt, {"is": "ended", **ended, **facts})
+        self._report(attempt, replace(ended, reason=reason, output_tail=tail, finished_ms=SystemClock().wall_ms()))
         self._drop_if_done(attempt)
 
 
-def _log_report(failed: Message) -> None:
+def _log_report(failed: messages.Failed) -> None:
     """Log the end of an attempt that this process has not seen. After a loss or a refusal, another one may follow."""
-    job, run_id, attempt, reason = failed["job"], failed["run_id"], failed["attempt"], failed["reason"]
-    if failed["outcome"] in ("lost", "refused"):
-        name, outcome = job.removeprefix("default/"), failed["outcome"]
+    job, run_id, attempt, reason = failed.job, failed.run_id, failed.attempt, failed.reason
+    if failed.outcome in ("lost", "refused"):
+        name, outcome = job.removeprefix("default/"), failed.outcome
         logger = logging.getLogger(f"peercron.job.{job}")
         logger.warning("job %s was %s (run %s, attempt %d): %s", name, outcome, run_id, attempt, reason)
     else:
-        log_failure(job, run_id, attempt, reason, details=failed["details"])
+        log_failure(job, run_id, attempt, reason, details=failed.details)

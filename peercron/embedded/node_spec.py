@@ -14,6 +14,7 @@ from typing import Final, TypedDict
 
 from peercron.clock import SystemClock
 from peercron.embedded.peers import Peers
+from peercron.execution.attached.messages import Identity
 from peercron.system.config.fields import CONFIG_VARIABLE, FIELDS
 from peercron.version import __version__
 
@@ -31,16 +32,6 @@ _OF_WORKERS: Final = ("PEERCRON_ADDR", "PEERCRON_CACERT", "PEERCRON_TOKEN", "PEE
 _FILES: Final = ("--config", "--secret-file")
 #: The folder that contains the package peercron.
 INSTALLED_IN: Final = str(Path(__file__).parents[2])
-
-
-class Identity(TypedDict):
-    """The part of a request that each release must understand."""
-
-    version: str
-    #: Differs between two requests if a node of the one cannot serve the other.
-    digest: str
-    #: When the process asked, on the monotonic clock of the host.
-    began_s: float
 
 
 class NodeSpec(TypedDict):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 import math
 import os
@@ -21,7 +20,7 @@ from peercron.embedded import in_process_jobs as application_jobs
 from peercron.embedded import job_runs
 from peercron.embedded.in_process_jobs import ApplicationJobs
 from peercron.execution import reasons
-from peercron.execution.attached import application
+from peercron.execution.attached import application, messages
 from peercron.execution.attached.failures import last_traceback
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import ExecutionConfig
@@ -50,13 +49,13 @@ class Process:
                 receive(message)
 
         def to_node(message):
-            if message["is"] == "declare":
-                message = message | {"declaration": message["declaration"] | self.facts}
-            loop.call_soon(deliver, peer.receive, json.loads(json.dumps(message)))
+            if isinstance(message, messages.Declare):
+                message = messages.Declare(message.declaration | self.facts, message.held, message.is_leaving)
+            loop.call_soon(deliver, peer.receive, messages.decode(messages.encode(message)))
 
         def to_process(message):
-            self.runs += [message["key"]] if message["is"] == "run" else []
-            loop.call_soon(deliver, self.jobs.receive, json.loads(json.dumps(message)))
+            self.runs += [message.key] if isinstance(message, messages.Run) else []
+            loop.call_soon(deliver, self.jobs.receive, messages.decode(messages.encode(message)))
 
         peer = self.peer = processes.attach(os.getpid(), to_process)
         self.jobs.connected(to_node)
@@ -163,11 +162,11 @@ async def test_a_failure_is_logged_once_with_its_exception(host, caplog, name, r
 
 async def test_the_end_of_an_attempt_fits_into_a_message_however_long_its_exception_is(host):
     await host.attach()
-    messages = []
-    host.processes.on_message.append(lambda _, message: messages.append(message))
+    lines = []
+    host.processes.on_message.append(lambda _, message: lines.append(messages.encode(message)))
     result = await host.result(host.call("fails_at_length"))
     assert result.reason.startswith("ValueError: xxx")
-    assert len(json.dumps(messages)) < 50_000
+    assert sum(map(len, lines)) < 50_000
 
 
 FORKS = """

@@ -13,9 +13,11 @@ from peercron.clock import Clock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.execution import reasons
+from peercron.execution.attached import messages
 from peercron.execution.attached.attempts import AttachedAttempts
 from peercron.execution.attached.failures import FailureReports
-from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses, Message
+from peercron.execution.attached.messages import Message
+from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses
 from peercron.execution.constants import OUTPUT_FILES_MAX, OUTPUT_PRUNE_EVERY
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule
 from peercron.execution.outputs.retention import prune
@@ -117,7 +119,7 @@ class InProcessExecutor:
     async def scan(self, *, renew_workers: bool = False) -> list[ImportedModule]:
         while (process := self._processes.newest()) is None:
             await self._processes.changed()
-        process.send({"is": "describe", "modules": self._processes.modules, "keys": list(JOB_KEYS)})
+        process.send(messages.Describe(modules=self._processes.modules, keys=list(JOB_KEYS)))
         return await self._described.get()
 
     def log_path(self, run_id: str, token: int) -> Path | None:
@@ -142,8 +144,8 @@ class InProcessExecutor:
         self._handle_end(replace(result, never_started=outcome is AttemptState.CANCELLED), is_logged=False)
 
     def _handle_message(self, _: AttachedProcess, message: Message) -> None:
-        if message["is"] == "described":
-            self._described.put_nowait([ImportedModule(**each) for each in message["modules"]])
+        if isinstance(message, messages.Described):
+            self._described.put_nowait([ImportedModule(**each) for each in message.modules])
 
     def _handle_end(self, result: AttemptResult, is_logged: bool) -> None:
         result = replace(result, reason=without_surrogates(result.reason))

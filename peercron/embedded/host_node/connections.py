@@ -1,24 +1,24 @@
-"""Serves the processes of the application, and decides when the node ends. `embedded.attachment` has the messages."""
+"""Serves the processes of the application, and decides when the node ends."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 import os
 import socket
 from collections import deque
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from peercron.daemon.signals import Signals
 from peercron.embedded import node_socket
 from peercron.embedded.node_socket import BACKLOG, LINE_BYTES_MAX
-from peercron.embedded.node_spec import Identity, NodeSpec, reason_to_replace
+from peercron.embedded.node_spec import NodeSpec, reason_to_replace
+from peercron.execution.attached import messages
+from peercron.execution.attached.messages import Identity, Message
 from peercron.execution.attached.processes import AttachedProcesses
 
-Message = dict[str, Any]
 #: How long the node waits for a successor of its last process, if that was a server's worker.
 LINGER_S: Final = 15.0
 #: After SIGTERM, the node serves its processes for at most this long. Most service managers kill it after 30 s.
@@ -38,7 +38,7 @@ class _Process:
 
     def send(self, message: Message) -> None:
         if not self.writer.is_closing():
-            self.writer.write(json.dumps(message, separators=(",", ":")).encode() + b"\n")
+            self.writer.write(messages.encode(message))
             if self.writer.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
                 self.writer.transport.abort()
 
@@ -76,7 +76,7 @@ class Connections:
 
     def announce(self, address: str, urls: list[str], *, serves: bool) -> None:
         """Tell the processes, also later ones, where the node is."""
-        self._node = {"is": "node", "address": address, "urls": urls, "serves": serves}
+        self._node = messages.Announce(address, urls, serves)
         for process in self._processes:
             process.send(self._node)
 
@@ -114,7 +114,9 @@ class Connections:
         try:
             pid, uid = node_socket.peer_of(writer.get_extra_info("socket"))
             if uid in (os.geteuid(), 0) and (line := await reader.readline()):
-                await self._greet(pid, json.loads(line), reader, writer)
+                if not isinstance(hello := messages.decode(line), messages.Hello):
+                    raise ValueError("the first message must be `hello`")
+                await self._greet(pid, hello, reader, writer)
         except (ValueError, KeyError, TypeError) as error:
             log.warning("process_disconnected", extra={"reason": f"it sent an invalid message: {error!r}"})
         except (OSError, asyncio.CancelledError):  # asyncio would log a cancelled task as an error
@@ -123,15 +125,15 @@ class Connections:
             writer.close()
 
     async def _greet(
-        self, pid: int, hello: Message, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+        self, pid: int, hello: messages.Hello, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        process, asked = _Process(writer, bool(hello["is_server_worker"])), hello["identity"]
+        process, asked = _Process(writer, hello.is_server_worker), hello.identity
         if self._received.stopping.is_set():
             return
-        if hello["may_replace"] and (reason := reason_to_replace(self._identity, asked)):
+        if hello.may_replace and (reason := reason_to_replace(self._identity, asked)):
             log.warning("node_replaced", extra={"pid": pid, "reason": reason})
             for each in (*self._processes, process):
-                each.send({"is": "replace", "by_you": each is process})
+                each.send(messages.Replace(by_you=each is process))
             self.stop_listening()
             self._received.restart()
             return
@@ -157,9 +159,10 @@ class Connections:
         jobs = self._attached.attach(pid, process.send)
         try:
             while (line := await reader.readline()).endswith(b"\n"):
-                if (message := json.loads(line))["is"] == "bye":
+                if isinstance(message := messages.decode(line), messages.Bye):
                     return
-                jobs.receive(message)
+                if message is not None:
+                    jobs.receive(message)
         finally:
             jobs.disconnected()
 

@@ -6,9 +6,10 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 from peercron.clock import SystemClock
+from peercron.execution.attached.messages import LogLine
 from peercron.system.telemetry.logging_setup import JsonFormatter, RepeatFilter, TextFormatter
 from peercron.system.telemetry.recent_warnings import PROBLEMS
 
@@ -17,7 +18,7 @@ LINE_CHARS_MAX: Final = 100_000
 
 
 class _Handler(logging.Handler):
-    def __init__(self, send: Callable[[dict[str, Any]], None]) -> None:
+    def __init__(self, send: Callable[[LogLine], None]) -> None:
         super().__init__()
         self._send, self._loop = send, asyncio.get_running_loop()
 
@@ -25,12 +26,12 @@ class _Handler(logging.Handler):
         line, is_json = self.format(record)[:LINE_CHARS_MAX], isinstance(self.formatter, JsonFormatter)
         # The application's handlers add the time and the level themselves.
         text = line if is_json else line.split(maxsplit=2)[2]
-        message = {"is": "log", "level": record.levelno, "line": line, "text": text, "is_json": is_json}
+        message = LogLine(record.levelno, line=line, text=text, is_json=is_json)
         with suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(self._send, message)
 
 
-def forward_log(send: Callable[[dict[str, Any]], None], name: str, log_format: str, level: str) -> None:
+def forward_log(send: Callable[[LogLine], None], name: str, log_format: str, level: str) -> None:
     """Pass each line of this process's log to `send`, in the event loop. `name` is that of the node."""
     handler = _Handler(send)
     handler.setFormatter(JsonFormatter(name) if log_format == "json" else TextFormatter(name))

@@ -12,15 +12,16 @@ import math
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from peercron.clock import Clock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.names import RESULTS_MISSING
 from peercron.execution import lease, reasons
-from peercron.execution.attached import records
-from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses, Message
+from peercron.execution.attached import messages, records
+from peercron.execution.attached.messages import Ended, Message
+from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses
 from peercron.execution.constants import ATTACH_WAIT_S, REASON_CHARS_MAX, WAIT_S_MAX
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig
 from peercron.execution.job_classes.work import work_of
@@ -55,8 +56,7 @@ class _Attempt:
     was_sent: bool = False
     started_ms: int | None = None
     forced_end: _ForcedEnd | None = None
-    #: The process's message `ended`.
-    ended: Message | None = None
+    ended: Ended | None = None
     #: Set when the task that follows the attempt must look at it again.
     changed: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -147,7 +147,7 @@ class AttachedAttempts:
 
     def forget(self, run_id: str, token: int) -> None:
         if process := self._kept.pop(key := file_stem(run_id, token), None):
-            process.send({"is": "forget", "key": key})
+            process.send(messages.Forget(key))
             if self.keeps_records:
                 asyncio.get_running_loop().run_in_executor(None, records.remove_record, self._records / f"{key}.json")
 
@@ -194,8 +194,7 @@ class AttachedAttempts:
             await attempt.wait(min(self._enforce_deadlines(attempt), WAIT_S_MAX if is_connected else RECORD_CHECK_S))
         if attempt.ended is None:
             output = await asyncio.to_thread(read_end, self._outputs / f"{attempt.key}.log")
-            lost = {"outcome": AttemptState.LOST, "reason": reasons.APPLICATION_ENDED}
-            self._finish(attempt, lost | {"output_tail": text_tail(*output), "is_logged": False})
+            self._finish(attempt, Ended(attempt.key, AttemptState.LOST, reasons.APPLICATION_ENDED, text_tail(*output)))
             return
         if attempt.process is not None:
             self._kept[attempt.key] = attempt.process
@@ -236,7 +235,7 @@ class AttachedAttempts:
             self._on_own_process(spec, attempt.lost_after_s)
         else:
             attempt.forced_end = attempt.forced_end._replace(reason=reasons.not_started(attempt.forced_end.reason))
-            self._finish(attempt, {"never_started": True})
+            self._finish(attempt, Ended(attempt.key, AttemptState.LOST, "", never_started=True))
         return False
 
     async def _write_record(self, attempt: _Attempt, task: ClassTask) -> bool:
@@ -278,14 +277,13 @@ class AttachedAttempts:
         attempt.process, attempt.was_sent = process, True
         launch = launch_message(attempt.key, attempt.spec, task, {"PEERCRON_CACERT": self._ca} if self._ca else {})
         process.send(
-            {
-                "is": "run",
-                "key": attempt.key,
-                "launch": launch,
-                "work": work_of(attempt.spec, task, ca=self._ca, now_ms=self._clock.wall_ms()),
-                "record": str(self._records / f"{attempt.key}.json") if self.keeps_records else "",
-                "output": str(self._outputs / f"{attempt.key}.log"),
-            }
+            messages.Run(
+                attempt.key,
+                launch=dict(launch),
+                work=work_of(attempt.spec, task, ca=self._ca, now_ms=self._clock.wall_ms()),
+                record=str(self._records / f"{attempt.key}.json") if self.keeps_records else "",
+                output=str(self._outputs / f"{attempt.key}.log"),
+            )
         )
 
     def _enforce_deadlines(self, attempt: _Attempt) -> float:
@@ -307,28 +305,28 @@ class AttachedAttempts:
             attempt.changed.set()
             _send_cancel(attempt)
 
-    def _finish(self, attempt: _Attempt, end: dict[str, Any]) -> None:
+    def _finish(self, attempt: _Attempt, end: Ended) -> None:
         """Report an attempt. A forced end counts unless the job had ended before its process got the cancellation."""
         spec, forced = attempt.spec, attempt.forced_end
         del self._attempts[attempt.key]
-        if forced is None or not end.get("was_cancelled", True):
-            forced = _ForcedEnd(AttemptState(end["outcome"]), end["reason"])
+        if forced is None or not end.was_cancelled:
+            forced = _ForcedEnd(AttemptState(end.outcome), end.reason)
         missing = spec.env.get(RESULTS_MISSING, "")
         reason = reasons.with_warning(forced.reason, f"results missing: {missing}" if missing else "")
         result = AttemptResult(
             spec.run_id,
             spec.token,
             forced.outcome,
-            exit_code=end.get("exit_code"),
-            started_ms=end.get("started_ms", attempt.started_ms),
-            finished_ms=end.get("finished_ms") or self._clock.wall_ms(),
+            exit_code=None if end.exit_code is None else int(end.exit_code),
+            started_ms=attempt.started_ms if end.started_ms is None else end.started_ms,
+            finished_ms=end.finished_ms or self._clock.wall_ms(),
             reason=reason[:REASON_CHARS_MAX],
-            output_tail=end.get("output_tail", ""),
+            output_tail=end.output_tail,
             deadline_passed=forced.deadline_passed,
-            never_started=end.get("never_started", False) and forced.outcome is AttemptState.LOST,
-            result=end.get("result", "") if forced.outcome is AttemptState.SUCCEEDED else end.get("raised", ""),
+            never_started=end.never_started and forced.outcome is AttemptState.LOST,
+            result=end.result if forced.outcome is AttemptState.SUCCEEDED else end.raised,
         )
-        self._on_finished(result, end.get("is_logged", False))
+        self._on_finished(result, end.is_logged)
 
     # Messages of the processes.
 
@@ -340,27 +338,29 @@ class AttachedAttempts:
             for key in held:
                 if (attempt := self._attempts.get(key)) is not None:
                     attempt.process = process
-                    process.send({"is": "report", "key": key})
+                    process.send(messages.Report(key))
                     _send_cancel(attempt)
                 elif key in self._kept:
                     self._kept[key] = process
                 else:
-                    process.send({"is": "forget", "key": key})
+                    process.send(messages.Forget(key))
         for attempt in self._attempts.values():
             attempt.changed.set()
 
     def _handle_message(self, process: AttachedProcess, message: Message) -> None:
-        attempt = self._attempts.get(message.get("key", ""))
+        if not isinstance(message, messages.Begun | Ended):
+            return
+        attempt = self._attempts.get(message.key)
         if attempt is None or attempt.process is not process:
             return
-        if message["is"] == "begun" and attempt.started_ms is None:
-            attempt.started_ms = message["started_ms"]
-            self._on_started(attempt.spec, message["started_ms"])
-        elif message["is"] == "ended":
+        if isinstance(message, Ended):
             attempt.ended = message
             attempt.changed.set()
+        elif attempt.started_ms is None:
+            attempt.started_ms = message.started_ms
+            self._on_started(attempt.spec, message.started_ms)
 
 
 def _send_cancel(attempt: _Attempt) -> None:
     if attempt.process is not None and (end := attempt.forced_end) is not None:
-        attempt.process.send({"is": "cancel", "key": attempt.key, "outcome": end.outcome.value, "reason": end.reason})
+        attempt.process.send(messages.Cancel(attempt.key, outcome=end.outcome.value, reason=end.reason))

@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Final
 
 from peercron.core.model.runs import AttemptState
-from peercron.execution.attached.processes import AttachedProcesses, Message
+from peercron.execution.attached.messages import Failed
+from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
 from peercron.execution.outputs.output import read_end
 
@@ -27,7 +28,7 @@ class FailureReports:
 
     def __init__(self, processes: AttachedProcesses) -> None:
         self._processes = processes
-        self._waiting: deque[Message] = deque(maxlen=WAITING_MAX)
+        self._waiting: deque[Failed] = deque(maxlen=WAITING_MAX)
         self._tasks: set[asyncio.Task[None]] = set()
         processes.on_change.append(self._send)
 
@@ -45,15 +46,14 @@ class FailureReports:
     async def _report(self, spec: AttemptSpec, result: AttemptResult, output: Path) -> None:
         end, _ = await asyncio.to_thread(read_end, output)
         self._waiting.append(
-            {
-                "is": "failed",
-                "job": spec.job_key,
-                "run_id": spec.run_id,
-                "attempt": spec.attempt,
-                "outcome": result.outcome.value,
-                "reason": result.reason,
-                "details": last_traceback(end.decode(errors="replace")) or result.output_tail,
-            }
+            Failed(
+                job=spec.job_key,
+                run_id=spec.run_id,
+                attempt=spec.attempt,
+                outcome=result.outcome.value,
+                reason=result.reason,
+                details=last_traceback(end.decode(errors="replace")) or result.output_tail,
+            )
         )
         self._send()
 

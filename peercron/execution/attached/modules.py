@@ -8,8 +8,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
+from peercron.execution.attached import messages
 from peercron.execution.attached.declarations import Declaration
-from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses, Message
+from peercron.execution.attached.messages import Message
+from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses
 from peercron.execution.constants import IMPORT_S_MAX
 from peercron.execution.interfaces import ExecutionConfig, ImportedModule
 from peercron.execution.job_classes.process_pool import ClassProcessPool, Interpreter, import_environment
@@ -74,7 +76,7 @@ class DeclaredModules:
             return await self._pool.scan(modules, self._interpreter(declaration))
         answer: asyncio.Future[list[ImportedModule] | None] = asyncio.get_running_loop().create_future()
         self._answers[process] = answer
-        process.send({"is": "describe", "modules": list(modules), "keys": list(JOB_KEYS)})
+        process.send(messages.Describe(modules=list(modules), keys=list(JOB_KEYS)))
         try:
             with suppress(TimeoutError):  # the caller then asks the process that is the newest by now
                 return await asyncio.wait_for(answer, IMPORT_S_MAX)
@@ -95,8 +97,8 @@ class DeclaredModules:
         )
 
     def _handle_message(self, process: AttachedProcess, message: Message) -> None:
-        if message["is"] == "described" and (answer := self._answers.get(process)) and not answer.done():
-            answer.set_result([ImportedModule(**each) for each in message["modules"]])
+        if isinstance(message, messages.Described) and (answer := self._answers.get(process)) and not answer.done():
+            answer.set_result([ImportedModule(**each) for each in message.modules])
 
     def _handle_change(self) -> None:
         for process, answer in self._answers.items():

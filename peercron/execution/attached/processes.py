@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any
 
+from peercron.execution.attached import messages
 from peercron.execution.attached.declarations import Declaration, is_outdated
-
-Message = dict[str, Any]
+from peercron.execution.attached.messages import Message
 
 
 class AttachedProcess:
@@ -26,11 +25,11 @@ class AttachedProcess:
 
     def receive(self, message: Message) -> None:
         """Handle a message of the process."""
-        if message["is"] == "declare":
-            self.declaration, self.held = message["declaration"], frozenset(message["held"])
-            self.is_leaving = message["is_leaving"]
+        if isinstance(message, messages.Declare):
+            self.declaration, self.held = message.declaration, frozenset(message.held)
+            self.is_leaving = message.is_leaving
             self._registry.add(self)
-        elif message["is"] == "leaving":
+        elif isinstance(message, messages.Leaving):
             self.is_leaving = True
             self._registry.notify()
         else:

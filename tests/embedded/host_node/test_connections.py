@@ -14,6 +14,7 @@ from peercron.daemon.signals import Signals
 from peercron.embedded import node_socket
 from peercron.embedded.host_node import connections as module
 from peercron.embedded.host_node.connections import LINGER_S, TERMINATE_S, Connections
+from peercron.execution.attached.messages import LogLine
 from tests.polling import until
 
 IDENTITY = {"version": "0.4.0", "digest": "a", "began_s": 1.0}
@@ -115,11 +116,11 @@ async def test_the_process_with_new_settings_starts_the_next_node(host) -> None:
 
 
 async def test_one_process_logs_each_line_also_one_from_before_it_came(host) -> None:
-    host.connections.log({"is": "log", "text": "early"})
+    host.connections.log(LogLine(20, "", "early", is_json=False))
     (first, writer, _), (second, _, _) = await host.attach(), await host.attach()
     assert json.loads(await first.readline())["text"] == "early"
     await host.kill(writer)
-    host.connections.log({"is": "log", "text": "late"})
+    host.connections.log(LogLine(20, "", "late", is_json=False))
     assert json.loads(await second.readline())["text"] == "late"
 
 

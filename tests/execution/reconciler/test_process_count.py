@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 from peercron.core.command_result import Done
 from peercron.errors import OutcomeUnknown
+from peercron.execution.attached.messages import Declare, Leaving
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.reconciler.process_count import keep_count_reported
 from tests.manual_time_loop import run_in_manual_time
@@ -25,7 +26,7 @@ def test_the_log_gets_each_change_and_nothing_else():
 
         def attach():
             process = processes.attach(1, lambda _: None)
-            process.receive({"is": "declare", "declaration": {"loaded_s": 0}, "held": [], "is_leaving": False})
+            process.receive(Declare({"loaded_s": 0}, [], is_leaving=False))
             return process
 
         first = attach()
@@ -36,7 +37,7 @@ def test_the_log_gets_each_change_and_nothing_else():
         node.session = 2
         await asyncio.sleep(5)
         node.fails = True
-        first.receive({"is": "leaving"})
+        first.receive(Leaving())
         await asyncio.sleep(5)
         task.cancel()
         assert reports == [(1, 2), (2, 2), (2, 1), (2, 1)]
