@@ -29,9 +29,10 @@ If one of these processes hangs or dies, the others still end the attempts:
 | node, guardian and shepherd | the node at its next start, by the records in `attempts/`, before it runs anything     |
 | killed together             |                                                                                        |
 
-Job classes run in *workers*: Python processes that the guardian starts like commands. Some workers have already
-imported the classes and wait, without a lease or work. A waiting worker is assigned one attempt, and exits when that
-attempt ends. On the node of an application, job classes can also run in the application's processes (`attached/`).
+Job classes run in *class processes*: Python processes that the guardian starts like commands. Some class processes have
+already imported the classes and wait, without a lease or work. A waiting class process is assigned one attempt, and
+exits when that attempt ends. On the node of an application, job classes can also run in the application's processes
+(`attached/`).
 
 Rules for this package:
 1. The guardian never blocks: not on the disk, on a starting program or on the node. Only while it has no node does it

@@ -19,8 +19,8 @@ from peercron.execution.constants import LINE_BYTES_MAX
 from peercron.execution.guardian.protocol import encode
 from peercron.execution.reasons import NOT_AN_APPLICATION
 
-#: How long this worker waits for TERM if the application has ended without an answer. The node stops when its
-#: application ends, so this worker should get TERM soon. If it does, another node gets the run. Otherwise the
+#: How long this class process waits for TERM if the application has ended without an answer. The node stops when its
+#: application ends, so this class process should get TERM soon. If it does, another node gets the run. Otherwise the
 #: attempt fails.
 NODE_ENDS_S: Final = 10.0
 #: If a cancelled job has not ended after this time, the line NOT_CANCELLED is added to its output.

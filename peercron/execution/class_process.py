@@ -1,8 +1,8 @@
-"""The class process, called worker in this package: runs one attempt of a job class.
+"""The class process: runs one attempt of a job class.
 
-A worker imports the modules, waits for an attempt, runs it, and exits. So each attempt has its own output, memory and
-child processes, and a class cannot leave anything behind for the next attempt. Workers are started ahead of time, so
-that an attempt does not wait for the import.
+A class process imports the modules, waits for an attempt, runs it, and exits. So each attempt has its own output,
+memory and child processes, and a class cannot leave anything behind for the next attempt. Class processes are started
+ahead of time, so that an attempt does not wait for the import.
 
 TERM cancels the attempt: `ctx.cancelled` is set, and a coroutine gets CancelledError. The shepherd kills the job if it
 does not end within its grace period.
@@ -34,18 +34,18 @@ from peercron.jobs.job_class import Job, describe_error, perform
 from peercron.jobs.tracebacks import format_traceback
 from peercron.system.text.exception_json import class_path
 
-#: Exit codes of a worker.
+#: Exit codes of a class process.
 CANCELLED = 128 + signal.SIGTERM
 FAILED = 1
-#: The worker's oom_score_adj. It is high, so that the kernel kills a job before the node when memory runs out.
+#: The class process's oom_score_adj. It is high, so that the kernel kills a job before the node when memory runs out.
 OOM_SCORE = "500"
-#: Lowers the worker's priority, so that the node can renew its lease even while a job uses all processors.
+#: Lowers the class process's priority, so that the node can renew its lease even while a job uses all processors.
 NICE = 5
-#: Importing the cluster client (for locks, queues and state) is slow. So a worker that has been idle for this long
-#: imports the client before any job needs it.
+#: Importing the cluster client (for locks, queues and state) is slow. So a class process that has been idle for this
+#: long imports the client before any job needs it.
 IDLE_S = 0.5
-#: When the job has ended, the worker closes its client, and then ends the asyncio tasks that the job left running. Each
-#: of these two steps may take this long.
+#: When the job has ended, the class process closes its client, and then ends the asyncio tasks that the job left
+#: running. Each of these two steps may take this long.
 LEFT_TASKS_S = 1.0
 
 log = logging.getLogger(__name__)
@@ -54,7 +54,8 @@ log = logging.getLogger(__name__)
 class ShepherdSocket:
     """The socket to the shepherd.
 
-    The worker gets it as standard input, and moves it to another descriptor so that child processes do not inherit it.
+    The class process gets it as standard input, and moves it to another descriptor so that child processes do not
+    inherit it.
     """
 
     def __init__(self) -> None:
@@ -66,7 +67,8 @@ class ShepherdSocket:
     def wait_for_work(self) -> dict[str, Any]:
         """Return the work when it arrives. Exits if the shepherd closes the socket first."""
         if not select.select([self._socket], [], [], IDLE_S)[0]:
-            # This worker is idle: import the client now, so that a run that uses it does not wait for the import.
+            # This class process is idle: import the client now, so that a run that uses it does not wait for the
+            # import.
             importlib.import_module("peercron.client.client")
         with self._socket.makefile("rb") as lines:
             text = lines.readline()

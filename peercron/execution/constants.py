@@ -58,15 +58,15 @@ ASSIGNMENT_BYTES_MAX = 256 * 1024
 #: Maximum size of a message from a shepherd to the guardian. It must hold the longest result and the longest output
 #: tail, even if JSON escapes each of their bytes as 6 bytes.
 REPORT_BYTES_MAX = 192 * 1024
-#: Number of workers that have imported the job classes and wait for an attempt. When one of them gets an attempt, the
-#: node starts another worker.
-WORKERS_WAITING = 2
-#: Maximum number of modules that a waiting worker imports. It imports the most recently used ones.
-WORKER_MODULES_MAX = 16
-#: If a worker dies while it waits for an attempt, a new worker is started after this pause. The pause doubles up to the
-#: maximum, and starts again from the minimum when a worker is used.
-WORKER_PAUSE_S_MIN = 1.0
-WORKER_PAUSE_S_MAX = 60.0
+#: Number of class processes that have imported the job classes and wait for an attempt. When one of them gets an
+#: attempt, the node starts another class process.
+CLASS_PROCESSES_WAITING = 2
+#: Maximum number of modules that a waiting class process imports. It imports the most recently used ones.
+CLASS_PROCESS_MODULES_MAX = 16
+#: If a class process dies while it waits for an attempt, a new class process is started after this pause. The pause
+#: doubles up to the maximum, and starts again from the minimum when a class process is used.
+CLASS_PROCESS_PAUSE_S_MIN = 1.0
+CLASS_PROCESS_PAUSE_S_MAX = 60.0
 #: How long an attempt waits for a process of the application to attach. Then the node gives the attempt back.
 ATTACH_WAIT_S = 30.0
 #: Maximum run time of an import process, which imports the modules of --import and lists their jobs.

@@ -1,6 +1,6 @@
 """A non-blocking socket for messages in a selector loop.
 
-The guardian uses one to talk to its node. A shepherd uses one to talk to its worker.
+The guardian uses one to talk to its node. A shepherd uses one to talk to its class process.
 """
 
 from __future__ import annotations

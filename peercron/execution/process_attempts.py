@@ -93,7 +93,7 @@ class CommandAttempts:
             on_ready=self._on_guardian_ready,
             is_needed=lambda: bool(self._running),
         )
-        self.workers = ClassProcessPool(config, self._send_with_lease)
+        self.class_processes = ClassProcessPool(config, self._send_with_lease)
         #: Variables for every attempt. PEERCRON_CACERT lets `peercron` and the Python client trust the node's HTTPS
         #: address.
         self._variables = {"PEERCRON_CACERT": str(config.ca.resolve())} if config.ca else {}
@@ -106,7 +106,7 @@ class CommandAttempts:
         if (environ := self.environment()) is not None:
             launch["environ"] = dict(environ)
         if isinstance(task, ClassTask):
-            message = self.workers.assign(launch, spec, task, self._clock.wall_ms())
+            message = self.class_processes.assign(launch, spec, task, self._clock.wall_ms())
         else:
             message = {"do": "launch", "launch": launch}
         attempt = self._running[key] = _RunningAttempt(spec, message, lost_after_s=lost_after_s)
@@ -115,7 +115,7 @@ class CommandAttempts:
         else:
             self._send_launch(attempt)
         if isinstance(task, ClassTask):
-            self.workers.refill()
+            self.class_processes.refill()
 
     def release(self, run_id: str, token: int) -> None:
         """Start the command of a held attempt (`spec.held`), which has so far only been prepared."""
@@ -203,10 +203,10 @@ class CommandAttempts:
         for attempt in self._running.values():
             if attempt.unsent is not None:
                 self._send_launch(attempt)
-        self.workers.refill()
+        self.class_processes.refill()
 
     def _on_guardian_dead(self, containers_left: Mapping[str, str]) -> None:
-        self.workers.on_guardian_dead()
+        self.class_processes.on_guardian_dead()
         for key, attempt in tuple(self._running.items()):
             if attempt.is_with_guardian and not attempt.is_adopted:
                 self._end(
@@ -214,7 +214,7 @@ class CommandAttempts:
                 )
 
     def _handle_message(self, message: dict[str, Any]) -> None:
-        if self.workers.handle_message(message):
+        if self.class_processes.handle_message(message):
             return
         attempt = self._running.get(message["key"])
         if message["is"] == "holds":

@@ -276,7 +276,7 @@ class Supervisor:
             await self.close(grace_s)
             return
         self._closing = True
-        self._commands.workers.close()
+        self._commands.class_processes.close()
         self._end_held(AttemptState.LOST, reasons.NODE_STOPPED, list(self._ready))
         await self._calls.close()
         await self._commands.detach(grace_s, self._wait_until)
@@ -290,7 +290,7 @@ class Supervisor:
         Processes get TERM first, and KILL after `grace_s` or the grace period of their attempt, whichever is shorter.
         """
         self._closing = True
-        self._commands.workers.close()
+        self._commands.class_processes.close()
         self._end_held(AttemptState.LOST, reasons.NODE_STOPPED, list(self._ready))
         self._report_early_results()
         self._commands.end_all(reasons.NODE_STOPPED)
@@ -310,20 +310,20 @@ class Supervisor:
             for key in await self.application.attempts.close(grace_s, spare=self._running if restarts else ()):
                 del self._running[key]
 
-    async def scan(self, *, renew_workers: bool = False) -> list[ImportedModule]:
+    async def scan(self, *, renew_class_processes: bool = False) -> list[ImportedModule]:
         """Import the configured modules in a new process, and return what each defines, or why it failed.
 
-        The import waits until the node has a lease. After the import, workers are started for later attempts. With
-        `renew_workers`, the waiting workers are ended first, because they may have imported older code. Running
-        attempts are not affected.
+        The import waits until the node has a lease. After the import, class processes are started for later attempts.
+        With `renew_class_processes`, the waiting class processes are ended first, because they may have imported older
+        code. Running attempts are not affected.
         """
         if self.application is not None:
-            found = await self.application.modules.scan(again=renew_workers)
+            found = await self.application.modules.scan(again=renew_class_processes)
         else:
-            found = await self._commands.workers.scan(self._modules)
-        if renew_workers:
-            self._commands.workers.end_waiting()
-        self._commands.workers.refill()
+            found = await self._commands.class_processes.scan(self._modules)
+        if renew_class_processes:
+            self._commands.class_processes.end_waiting()
+        self._commands.class_processes.refill()
         return found
 
     def log_path(self, run_id: str, token: int) -> Path | None:

@@ -181,7 +181,9 @@ class NodeApi:
 
     async def reload_modules(self) -> list[ModuleResult]:
         async with self._importing:
-            return await JobImports(self, self._node.supervisor, self._node.import_problems).run(renew_workers=True)
+            return await JobImports(self, self._node.supervisor, self._node.import_problems).run(
+                renew_class_processes=True
+            )
 
     def status(self) -> Status:
         status = self._node.status.status()

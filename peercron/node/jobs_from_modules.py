@@ -64,14 +64,14 @@ class JobImports:
     def __init__(self, cluster: ReplicatedState, executor: Executor, problems: ImportProblems) -> None:
         self._cluster, self._executor, self._problems = cluster, executor, problems
 
-    async def run(self, *, renew_workers: bool = False) -> list[ModuleResult]:
+    async def run(self, *, renew_class_processes: bool = False) -> list[ModuleResult]:
         """Import all modules, and apply the jobs of those that can be imported. Problems are logged.
 
         Args:
-            renew_workers: also replace the idle worker processes. They may have imported an older version of the
+            renew_class_processes: also replace the idle worker processes. They may have imported an older version of the
                 modules, and later attempts would run that version.
         """
-        found = await self._executor.scan(renew_workers=renew_workers)
+        found = await self._executor.scan(renew_class_processes=renew_class_processes)
         PROBLEMS.forget(_WARNINGS)
         results = [ModuleResult(each.module, _job_count(each), await self._apply(each)) for each in found]
         self._problems.set({each.module: each.problem for each in results if each.problem})

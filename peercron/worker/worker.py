@@ -128,7 +128,7 @@ class Worker:
 
     async def import_modules(self, *, again: bool = False) -> None:
         """Import the modules of --import for later attempts, and log their problems. A worker defines no jobs."""
-        for each in await self.supervisor.scan(renew_workers=again):
+        for each in await self.supervisor.scan(renew_class_processes=again):
             if each.document is None:
                 more = {"traceback": each.traceback} if each.traceback else {}
                 log.error("import_failed", extra={"module_name": each.module, "reason": each.problem} | more)

@@ -107,7 +107,7 @@ class Host(JobClassHarness):
 
     @property
     def spares(self):
-        return list(self.supervisor._commands.workers._waiting)
+        return list(self.supervisor._commands.class_processes._waiting)
 
 
 @pytest.fixture

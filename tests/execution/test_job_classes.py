@@ -16,7 +16,7 @@ from peercron.clock import SystemClock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask, EnvEntry, SecretSource
 from peercron.execution.class_process import NICE, OOM_SCORE
-from peercron.execution.constants import WORKERS_WAITING
+from peercron.execution.constants import CLASS_PROCESSES_WAITING
 from peercron.execution.host_processes import Process, descendants_in, find_process, process_table
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, ImportedModule
 from peercron.execution.supervisor import Supervisor
@@ -75,7 +75,7 @@ class JobClassHarness(Harness):
     async def wrote(self, key: tuple[str, int], text: str) -> None:
         await until(lambda: text in self.output(key))
 
-    def workers(self) -> list[Process]:
+    def class_processes(self) -> list[Process]:
         """Return the worker processes: the children of the shepherds."""
         guardian = self.supervisor.guardian_pid
         assert guardian is not None
@@ -85,7 +85,7 @@ class JobClassHarness(Harness):
     async def waiting_workers(self) -> list[Process]:
         """Wait until the idle workers have finished their imports, and return them."""
         await self.supervisor.scan()
-        found: list[Process] = await until(lambda: len(w := self.workers()) == WORKERS_WAITING and w)
+        found: list[Process] = await until(lambda: len(w := self.class_processes()) == CLASS_PROCESSES_WAITING and w)
         await until(lambda: all(map(_waits, found)))
         return found
 
@@ -261,12 +261,12 @@ async def test_each_waiting_worker_runs_one_attempt_and_is_replaced(node: JobCla
         await node.result(key)
     pids = [int(node.output(key)) for key in keys]
     assert set(pids) == waiting
-    await until(lambda: len({p.pid for p in node.workers()} - waiting) == WORKERS_WAITING)
+    await until(lambda: len({p.pid for p in node.class_processes()} - waiting) == CLASS_PROCESSES_WAITING)
 
 
 async def test_attempts_start_even_if_no_worker_is_waiting(node: JobClassHarness) -> None:
     await node.waiting_workers()
-    keys = [node.launch_class("WaitsInThread") for _ in range(WORKERS_WAITING + 2)]
+    keys = [node.launch_class("WaitsInThread") for _ in range(CLASS_PROCESSES_WAITING + 2)]
     for key in keys:
         await node.wrote(key, "waits")
         node.supervisor.stop(*key, "cancelled")
@@ -304,7 +304,7 @@ async def test_waiting_workers_are_replaced_after_the_guardian_died(node: JobCla
     assert node.supervisor.guardian_pid is not None
     os.kill(node.supervisor.guardian_pid, signal.SIGKILL)
     await until(lambda: all(map(is_dead, waiting)))
-    await until(lambda: node.supervisor.guardian_pid and len(node.workers()) == WORKERS_WAITING)
+    await until(lambda: node.supervisor.guardian_pid and len(node.class_processes()) == CLASS_PROCESSES_WAITING)
     assert (await node.run_class("PrintsPid")).outcome is AttemptState.SUCCEEDED
 
 
@@ -499,7 +499,7 @@ async def says(ctx):
         running = node.launch_class("changing_jobs:says")
         await node.wrote(running, "old")
         (tmp_path / "changing_jobs.py").write_text(text.replace("'old'", "'newer'"))
-        await node.supervisor.scan(renew_workers=True)
+        await node.supervisor.scan(renew_class_processes=True)
         await until(lambda: sum(map(is_dead, waiting)) == len(waiting) - 1)  # one worker still runs the attempt
         (tmp_path / "end").touch()
         new = node.launch_class("changing_jobs:says")

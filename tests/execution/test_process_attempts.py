@@ -10,7 +10,7 @@ import pytest
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import Background, ClassTask, CommandTask, EnvEntry, SecretSource
 from peercron.execution import process_attempts
-from peercron.execution.constants import WORKERS_WAITING
+from peercron.execution.constants import CLASS_PROCESSES_WAITING
 from peercron.execution.interfaces import AttemptResult, Until
 from tests.execution.fake_guardian import WALL_MS, NodeWithFakeGuardian, turn
 
@@ -198,11 +198,11 @@ async def test_a_guardian_of_an_older_release_reports_less(node: NodeWithFakeGua
 async def test_a_job_class_runs_in_a_worker_and_others_are_started(node: NodeWithFakeGuardian) -> None:
     node.launch(ClassTask("m:C"), payload=b"x")
     messages = node.guardian.take()
-    assert [each["do"] for each in messages] == ["lease", "assign", *["warm"] * WORKERS_WAITING]
+    assert [each["do"] for each in messages] == ["lease", "assign", *["warm"] * CLASS_PROCESSES_WAITING]
     assert "input" not in messages[1]["launch"], "the payload is sent once, as a part of the work"
     node.restarter._on_dead({})
     node.restarter._on_ready()
-    assert [each["do"] for each in node.guardian.take()] == ["lease", *["warm"] * WORKERS_WAITING]
+    assert [each["do"] for each in node.guardian.take()] == ["lease", *["warm"] * CLASS_PROCESSES_WAITING]
 
 
 async def test_a_command_starts_no_workers(tmp_path: Path) -> None:

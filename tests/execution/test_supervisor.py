@@ -11,7 +11,7 @@ import pytest
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask, TcpTask
 from peercron.execution import supervisor as supervisors
-from peercron.execution.constants import WORKERS_WAITING
+from peercron.execution.constants import CLASS_PROCESSES_WAITING
 from peercron.execution.interfaces import AttemptResult
 from tests.execution.fake_guardian import WALL_MS, NodeWithFakeGuardian, turn
 
@@ -116,13 +116,13 @@ async def test_a_scan_renews_the_waiting_workers_if_it_is_asked_to(
     async def scan(modules: tuple[str, ...]) -> tuple[str, ...]:
         return modules
 
-    monkeypatch.setattr(node.commands.workers, "scan", scan)
+    monkeypatch.setattr(node.commands.class_processes, "scan", scan)
     messages = []
     for renew in (False, False, True):
-        assert await node.supervisor.scan(renew_workers=renew) == ("m",)
+        assert await node.supervisor.scan(renew_class_processes=renew) == ("m",)
         messages.append([each["do"] for each in node.guardian.take() if each["do"] != "lease"])
-    starts = ["warm"] * WORKERS_WAITING
-    assert messages == [starts, [], ["stop"] * WORKERS_WAITING + starts]
+    starts = ["warm"] * CLASS_PROCESSES_WAITING
+    assert messages == [starts, [], ["stop"] * CLASS_PROCESSES_WAITING + starts]
 
 
 @pytest.mark.parametrize(

@@ -111,11 +111,11 @@ def test_an_import_that_waits_for_upgrades_logs_each_fact_once(
     assert logged == [("import_waits", "upgrade n2"), ("import_skipped", "the job exists, and no import created it")]
 
 
-@pytest.mark.parametrize("renew_workers", [True, False])
-async def test_workers_get_the_new_code_only_if_asked_to(*, renew_workers: bool) -> None:
+@pytest.mark.parametrize("renew_class_processes", [True, False])
+async def test_workers_get_the_new_code_only_if_asked_to(*, renew_class_processes: bool) -> None:
     scan = AsyncMock(return_value=[])
-    await JobImports(Cluster(), Mock(scan=scan), Mock()).run(renew_workers=renew_workers)
-    scan.assert_awaited_once_with(renew_workers=renew_workers)
+    await JobImports(Cluster(), Mock(scan=scan), Mock()).run(renew_class_processes=renew_class_processes)
+    scan.assert_awaited_once_with(renew_class_processes=renew_class_processes)
 
 
 async def test_a_module_that_cannot_be_imported_keeps_its_jobs_and_others_get_theirs() -> None:

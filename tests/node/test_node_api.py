@@ -238,12 +238,12 @@ class Importer:
     def __init__(self) -> None:
         self.active, self.renewals = False, list[bool]()
 
-    async def scan(self, *, renew_workers: bool = False) -> list[ImportedModule]:
+    async def scan(self, *, renew_class_processes: bool = False) -> list[ImportedModule]:
         assert not self.active, "imports take turns"
         self.active = True
         await asyncio.sleep(0)
         self.active = False
-        self.renewals.append(renew_workers)
+        self.renewals.append(renew_class_processes)
         return [ImportedModule("shop", None, "ValueError")]
 
 

@@ -116,7 +116,7 @@ class InProcessExecutor:
         await self._attempts.close(0.0)
         await self._failures.close()
 
-    async def scan(self, *, renew_workers: bool = False) -> list[ImportedModule]:
+    async def scan(self, *, renew_class_processes: bool = False) -> list[ImportedModule]:
         while (process := self._processes.newest()) is None:
             await self._processes.changed()
         process.send(messages.Describe(modules=self._processes.modules, keys=list(JOB_KEYS)))

@@ -72,7 +72,7 @@ class HostWorker:
             await worker.ready.wait()
             while True:
                 while application.modules.has_news():
-                    for found in await worker.supervisor.scan(renew_workers=False):
+                    for found in await worker.supervisor.scan(renew_class_processes=False):
                         await self._define(found)
                 self._connections.announce(worker.settings.name, list(worker.settings.addresses), serves=True)
                 await application.processes.changed()

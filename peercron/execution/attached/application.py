@@ -35,7 +35,7 @@ class Application:
         self.processes, self._commands, self._on_finished = processes, commands, on_finished
         self._outputs = config.data_dir / "output"
         self.attempts = AttachedAttempts(config, processes, clock, on_started, self._handle_end, self._use_own_process)
-        self.modules = DeclaredModules(config, processes, commands.workers)
+        self.modules = DeclaredModules(config, processes, commands.class_processes)
         self.failures = FailureReports(processes)
         #: Jobs with `in_process = True` that no process has declared, because it had not imported their modules.
         self._undeclared: set[str] = set()
@@ -68,7 +68,7 @@ class Application:
         newest = self.processes.newest(module)
         if newest is not None and target not in newest.declaration["jobs"] and target not in self._undeclared:
             self.modules.use_newest(module)
-            self._commands.workers.keep_spare(module, seconds)
+            self._commands.class_processes.keep_spare(module, seconds)
 
     def takes_over(self, spec: AttemptSpec, result: AttemptResult) -> bool:
         """Pass the attempt to an attached process if its class process has found `in_process = True`."""
@@ -85,7 +85,7 @@ class Application:
         """Note the end of an attempt of any kind."""
         key = (spec.run_id, spec.token)
         if key in self._in_own_process and isinstance(spec.task, ClassTask):
-            self._commands.workers.keep_spare(spec.task.target.partition(":")[0], SPARE_S)
+            self._commands.class_processes.keep_spare(spec.task.target.partition(":")[0], SPARE_S)
         if key not in self._logged:
             self.failures.add(spec, result, self._outputs / f"{file_stem(*key)}.log")
         self._in_own_process.discard(key)
@@ -97,7 +97,7 @@ class Application:
         self._in_own_process.add((spec.run_id, spec.token))
         self.modules.use_newest(module)
         self._commands.launch(spec, spec.task, lost_after_s)
-        self._commands.workers.keep_spare(module, SPARE_S)
+        self._commands.class_processes.keep_spare(module, SPARE_S)
 
     def _handle_end(self, result: AttemptResult, is_logged: bool) -> None:
         if is_logged:

@@ -35,7 +35,7 @@ class ForcedEnd(NamedTuple):
 
 
 class Attempt:
-    """An attempt that is running or prepared, or a worker that waits for an attempt.
+    """An attempt that is running or prepared, or a class process that waits for an attempt.
 
     All instants are values of the clock `lease.now`.
     """
@@ -60,15 +60,15 @@ class Attempt:
         #: True: the node is gone. Then even an attempt with `keep` ends with the lease and its `lost_after_s`.
         self.has_no_node = False
         self.started_ms: int | None = None
-        #: True: the process was a waiting worker when the guardian assigned this attempt to it.
-        self.used_waiting_worker = False
+        #: True: the process was a waiting class process when the guardian assigned this attempt to it.
+        self.used_waiting_class_process = False
         #: The time at which the guardian found all processes dead and began to wait for the shepherd's report.
         #: Infinite: the wait has not begun.
         self.unreported_since = math.inf
 
     def assign(self, launch: Launch, now: float) -> None:
-        """Let this waiting worker run the attempt in `launch`."""
-        self.launch, self.key, self.used_waiting_worker = launch, launch["key"], True
+        """Let this waiting class process run the attempt in `launch`."""
+        self.launch, self.key, self.used_waiting_class_process = launch, launch["key"], True
         self.start_timeout(now)
 
     @property
@@ -80,7 +80,7 @@ class Attempt:
         return attempt_deadlines(self.launch | {"keep": False} if self.has_no_node else self.launch, lease)
 
     def describe(self) -> Holds | None:
-        """Describe the attempt to a node that adopts it. Returns None for a waiting worker or an import."""
+        """Describe the attempt to a node that adopts it. Returns None for a waiting class process or an import."""
         if "attempt" not in self.launch:
             return None
         keep = self.launch["keep"] and not self.launch["until"]
@@ -93,10 +93,11 @@ class Attempt:
     def must_restart(self, report: dict[str, Any]) -> bool:
         """Return whether the attempt must be started again in a new process.
 
-        That is the case if a waiting worker got the attempt, and then died for no known reason before the job began.
+        That is the case if a waiting class process got the attempt, and then died for no known reason before the job
+        began.
         """
         explained = report["failure"] or report["why"] or self.forced_end
-        return self.used_waiting_worker and self.started_ms is None and not explained
+        return self.used_waiting_class_process and self.started_ms is None and not explained
 
     def wake_at(self, lease: Deadlines) -> float:
         """Return when the guardian must check this attempt again."""

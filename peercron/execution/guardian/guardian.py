@@ -78,8 +78,8 @@ class Guardian:
         self._adoption_socket: AdoptionSocket | None = None
         self._results = KeptResults()
         self._attempts: dict[str, Attempt] = {}
-        #: Workers that wait for an attempt. They do nothing, so they need no lease.
-        self._waiting_workers: dict[str, Attempt] = {}
+        #: Class processes that wait for an attempt. They do nothing, so they need no lease.
+        self._waiting_class_processes: dict[str, Attempt] = {}
         self._shepherds = Shepherds(context)
         #: Pid of each shepherd that has not been reaped yet -> its last attempt.
         self._last_attempts: dict[int, Attempt] = {}
@@ -194,7 +194,7 @@ class Guardian:
             case "launch":
                 self._launch(with_local_deadlines(guardian_protocol.parse_launch(message["launch"])), self._attempts)
             case "warm":
-                self._launch(guardian_protocol.parse_launch(message["launch"]), self._waiting_workers)
+                self._launch(guardian_protocol.parse_launch(message["launch"]), self._waiting_class_processes)
             case "assign":
                 launch = with_local_deadlines(guardian_protocol.parse_launch(message["launch"]))
                 self._assign(str(message["worker"]), launch)
@@ -225,10 +225,10 @@ class Guardian:
     # Starting attempts.
 
     def _launch(self, launch: Launch, group: dict[str, Attempt]) -> None:
-        """Give the attempt to a shepherd and add it to `group`: the running attempts or the waiting workers."""
+        """Give the attempt to a shepherd and add it to `group`: the running attempts or the waiting class processes."""
         if launch["key"] in group:
             return
-        if refusal := self._refusal(launch, waiting_worker=group is self._waiting_workers):
+        if refusal := self._refusal(launch, waiting_class_process=group is self._waiting_class_processes):
             self._report(results.result_not_started(launch["key"], refusal))
             return
         try:
@@ -240,43 +240,43 @@ class Guardian:
         group[attempt.key] = self._last_attempts[shepherd.pid] = attempt
         self._selector.register(attempt.channel, selectors.EVENT_READ, lambda _: self._read_reports(attempt))
 
-    def _refusal(self, launch: Launch, *, waiting_worker: bool = False) -> str:
+    def _refusal(self, launch: Launch, *, waiting_class_process: bool = False) -> str:
         """Return why the attempt must not start here now, or an empty string."""
         if self._stopping:
             return reasons.NODE_STOPPING
         if launch["until"] and now() >= launch["until"][0]:
             return reasons.DEADLINE_PASSED
-        if waiting_worker:
+        if waiting_class_process:
             return ""
         if not launch["until"] and now() >= self._lease.deadlines.stop_at:
             return reasons.NO_LEASE
         if len(self._attempts) + len(self._orphans.attempts) >= RUNNING_MAX_MAX:
             return reasons.too_many_attempts(RUNNING_MAX_MAX)
-        in_use = len(self._attempts) + len(self._waiting_workers) + self._shepherds.idle_count
+        in_use = len(self._attempts) + len(self._waiting_class_processes) + self._shepherds.idle_count
         ended = len(self._last_attempts) - in_use
         if launch.get("background") and ended >= BACKGROUND_MAX:
             return reasons.too_many_in_background(BACKGROUND_MAX)
         return ""
 
-    def _assign(self, worker: str, launch: Launch) -> None:
-        """Give the attempt to a waiting worker. If that fails, start the attempt in a new process."""
-        attempt = self._waiting_workers.get(worker)
+    def _assign(self, class_process: str, launch: Launch) -> None:
+        """Give the attempt to a waiting class process. If that fails, start the attempt in a new process."""
+        attempt = self._waiting_class_processes.get(class_process)
         if attempt is None or not self._give(attempt, launch):
             self._launch(launch, self._attempts)
-            # End the worker, because the node counts it as used and has already started another one.
-            self._stop(worker, "the worker did not get its attempt")
+            # End the class process, because the node counts it as used and has already started another one.
+            self._stop(class_process, "the class process did not get its attempt")
 
-    def _give(self, worker: Attempt, launch: Launch) -> bool:
-        """Let a waiting worker run the attempt. Returns False if that is impossible."""
+    def _give(self, class_process: Attempt, launch: Launch) -> bool:
+        """Let a waiting class process run the attempt. Returns False if that is impossible."""
         if launch["key"] in self._attempts or self._refusal(launch):
             return False
         try:
-            send_attempt(worker.channel, {"assign": launch})
-        except OSError:  # the worker is dying, or the launch is too large for one message
+            send_attempt(class_process.channel, {"assign": launch})
+        except OSError:  # the class process is dying, or the launch is too large for one message
             return False
-        del self._waiting_workers[worker.key]
-        worker.assign(launch, now())
-        self._attempts[worker.key] = worker
+        del self._waiting_class_processes[class_process.key]
+        class_process.assign(launch, now())
+        self._attempts[class_process.key] = class_process
         return True
 
     def _release(self, attempt: Attempt | None) -> None:
@@ -350,7 +350,7 @@ class Guardian:
             self._orphans.expect()
 
     def _is_known(self, attempt: Attempt) -> bool:
-        return attempt in (self._attempts.get(attempt.key), self._waiting_workers.get(attempt.key))
+        return attempt in (self._attempts.get(attempt.key), self._waiting_class_processes.get(attempt.key))
 
     def _keep_shepherd(self, attempt: Attempt) -> None:
         """Let the shepherd of an ended attempt wait for another attempt."""
@@ -369,7 +369,7 @@ class Guardian:
 
     def _forget(self, attempt: Attempt) -> None:
         self._attempts.pop(attempt.key, None)
-        self._waiting_workers.pop(attempt.key, None)
+        self._waiting_class_processes.pop(attempt.key, None)
 
     def _close_channel(self, attempt: Attempt) -> None:
         if attempt.channel.fileno() >= 0:
@@ -415,9 +415,9 @@ class Guardian:
             self._end(attempt, FAILED, reason, kill_at=instant, since=-math.inf)
 
     def _stop(self, key: str, reason: str) -> None:
-        """End an attempt or a waiting worker, if there is one with this key."""
-        if (worker := self._waiting_workers.pop(key, None)) is not None:
-            self._attempts[worker.key] = worker
+        """End an attempt or a waiting class process, if there is one with this key."""
+        if (class_process := self._waiting_class_processes.pop(key, None)) is not None:
+            self._attempts[class_process.key] = class_process
         if key in self._attempts:
             self._end(self._attempts[key], CANCELLED, reason)
 
@@ -478,10 +478,10 @@ class Guardian:
                 self._end(attempt, LOST, reason, kill_at=now() + grace_s)
 
     def _end_all(self, reason: str, *, spare: Callable[[Attempt], bool], grace_s: float = math.inf) -> None:
-        """Like `_end_some`, but also end the idle shepherds and the waiting workers."""
+        """Like `_end_some`, but also end the idle shepherds and the waiting class processes."""
         self._shepherds.end_idle(math.inf)
-        self._attempts |= self._waiting_workers
-        self._waiting_workers.clear()
+        self._attempts |= self._waiting_class_processes
+        self._waiting_class_processes.clear()
         self._end_some(reason, spare=spare, grace_s=grace_s)
 
 

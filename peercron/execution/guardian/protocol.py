@@ -54,7 +54,7 @@ class Launch(TypedDict):
     env: list[list[str]]
     cwd: str
     user: str
-    #: The variables that peercron adds, such as PEERCRON_RUN_ID. A worker also gets those of `--import-env`.
+    #: The variables that peercron adds, such as PEERCRON_RUN_ID. A class process also gets those of `--import-env`.
     variables: dict[str, str]
     #: 0: no timeout.
     timeout_s: float
@@ -62,10 +62,10 @@ class Launch(TypedDict):
     grace_s: float
     #: True: the attempt may outlive the node's lease.
     keep: bool
-    #: True: the command is a worker, a process that runs a job class (`execution.class_process`). A worker receives
-    #: `env` and `cwd` together with `work`.
+    #: True: the command is a class process (`execution.class_process`). The key keeps the name that older guardians
+    #: know. A class process receives `env` and `cwd` together with `work`.
     worker: bool
-    #: The work for a worker, as JSON. Empty: the worker waits for an attempt.
+    #: The work for a class process, as JSON. Empty: the class process waits for an attempt.
     work: str
     #: The attempt's own deadlines for TERM and KILL, in monotonic seconds. Empty: the attempt has the deadlines of the
     #: lease, or none if `keep` is true.

@@ -44,7 +44,7 @@ class GuardianRestarter:
     """Sends messages to the current guardian, and restarts it when needed. Also reaches the adopted, old guardians.
 
     Args:
-        on_message: gets each message from any guardian about an attempt or a worker.
+        on_message: gets each message from any guardian about an attempt or a class process.
         on_dead: is called when the current guardian and all processes of its attempts are dead. It gets the result of
             `remove_left_containers`.
         on_ready: is called when the replacement of a dead guardian is ready.

@@ -1,10 +1,10 @@
-"""Runs job classes in worker processes, and keeps a few workers ready that have already imported the classes.
+"""Runs job classes in class processes, and keeps a few of them ready that have already imported the classes.
 
-The guardian starts a worker in the same way as the command of a job. A worker that is assigned an attempt gets the
-attempt's timeout and lease, and exits when the attempt ends. If no worker is ready, the attempt waits until a new
-worker has imported its class.
+The guardian starts a class process in the same way as the command of a job. A class process that is assigned an attempt
+gets the attempt's timeout and lease, and exits when the attempt ends. If no class process is ready, the attempt waits
+until a new class process has imported its class.
 
-The node of an application keeps no worker ready all the time. It asks for a spare one around slots and runs.
+The node of an application keeps no class process ready all the time. It asks for a spare one around slots and runs.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from typing import Any, Final, NamedTuple, cast
 
 from peercron.core.model.task_kinds import ClassTask
 from peercron.execution.constants import (
+    CLASS_PROCESS_MODULES_MAX,
+    CLASS_PROCESS_PAUSE_S_MAX,
+    CLASS_PROCESS_PAUSE_S_MIN,
+    CLASS_PROCESSES_WAITING,
     IMPORT_PAUSE_S,
     IMPORT_S_MAX,
     PROCESSES_MAX,
-    WORKER_MODULES_MAX,
-    WORKER_PAUSE_S_MAX,
-    WORKER_PAUSE_S_MIN,
-    WORKERS_WAITING,
 )
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.interfaces import AttemptSpec, ExecutionConfig, ImportedModule
@@ -35,14 +35,14 @@ from peercron.execution.job_classes.work import work_of
 
 log = logging.getLogger(__name__)
 
-#: A worker gets the module search path of the node, because the worker's working directory and PYTHONPATH may differ.
-#: Do not rename `class_process.main`. A node of the last release may keep running while its files are upgraded, and
-#: its workers then import that name from the new files.
+#: A class process gets the module search path of the node, because its own working directory and PYTHONPATH
+#: may differ. Do not rename `class_process.main`. A node of the last release may keep running while its files are
+#: upgraded, and its class processes then import that name from the new files.
 _PROGRAM = (
     "import json, sys; sys.path[:] = json.loads(sys.argv[1]);"
     " from peercron.execution.class_process import main; main(json.loads(sys.argv[2]))"
 )
-#: Put before _PROGRAM if the worker must import its modules in the directory of the application.
+#: Put before _PROGRAM if the class process must import its modules in the directory of the application.
 _CHANGE_DIRECTORY = "import os, sys; os.chdir(sys.argv[3]); "
 _GRACE_S = 10.0
 #: Python jobs get these variables of the node even without --import-env. They only locate code and hold no secrets.
@@ -50,14 +50,14 @@ ALWAYS_IMPORTED: Final = ("DJANGO_SETTINGS_MODULE", "PYTHONPATH")
 
 
 class Interpreter(NamedTuple):
-    """How workers start."""
+    """How class processes start."""
 
     python: str
     search_path: list[str]
     environment: dict[str, str]
     #: Empty: the home directory.
     directory: str = ""
-    #: When the application loaded its code. A worker that was started for another value may have older code.
+    #: When the application loaded its code. A class process that was started for another value may have older code.
     loaded_s: float = 0.0
 
 
@@ -65,7 +65,7 @@ def _search_path() -> list[str]:
     """Return the entries of `sys.path` as absolute paths, and the working directory.
 
     `python -m peercron` has the working directory in `sys.path`, but the installed script `peercron` does not. Adding
-    it here lets workers import modules from that directory, however the node was started.
+    it here lets class processes import modules from that directory, however the node was started.
     """
     try:
         cwd = os.getcwd()
@@ -93,58 +93,64 @@ def import_environment(patterns: Iterable[str], node: Mapping[str, str]) -> dict
 
 
 class ClassProcessPool:
-    """The workers of a node. `send` sends a message to the guardian, and returns False if there is no guardian now."""
+    """The class processes of a node. `send` sends a message to the guardian, and returns False if there is none."""
 
     def __init__(self, config: ExecutionConfig, send: Callable[[Any], bool]) -> None:
         self._folder, self._send = config.data_dir, send
         self._interpreter = Interpreter(
             sys.executable, _search_path(), import_environment(config.import_env, os.environ)
         )
-        #: How many workers wait while no spare one is asked for.
-        self._waiting_min = WORKERS_WAITING if config.attached is None else 0
-        #: Ends the spare worker. None: none is asked for.
+        #: How many class processes wait while no spare one is asked for.
+        self._waiting_min = CLASS_PROCESSES_WAITING if config.attached is None else 0
+        #: Ends the spare class process. None: none is asked for.
         self._spare_timer: asyncio.TimerHandle | None = None
         self._is_closed = False
         self._ca = str(config.ca.resolve()) if config.ca else ""
-        #: Modules that waiting workers import, the most recently used one last.
+        #: Modules that waiting class processes import, the most recently used one last.
         self._modules = list(config.modules)
         self._numbers = itertools.count(1)
-        #: Keys of the waiting workers, the oldest first.
+        #: Keys of the waiting class processes, the oldest first.
         self._waiting: dict[str, None] = {}
         self._scans: dict[str, asyncio.Future[dict[str, Any]]] = {}
-        self._pause_s = WORKER_PAUSE_S_MIN
+        self._pause_s = CLASS_PROCESS_PAUSE_S_MIN
         self._pause_timer: asyncio.TimerHandle | None = None
 
     def assign(self, launch: Launch, spec: AttemptSpec, task: ClassTask, now_ms: int) -> dict[str, Any]:
-        """Return the message that starts an attempt in a waiting worker, or in a new process if no worker waits."""
+        """Return the message that starts an attempt in a waiting class process, or in a new one if none waits."""
         self._remember_module(task.target.partition(":")[0])
-        worker = next(iter(self._waiting), "")
-        if worker:
-            del self._waiting[worker]
-            self._pause_s = WORKER_PAUSE_S_MIN
+        class_process = next(iter(self._waiting), "")
+        if class_process:
+            del self._waiting[class_process]
+            self._pause_s = CLASS_PROCESS_PAUSE_S_MIN
         work = work_of(spec, task, ca=self._ca, now_ms=now_ms)
         own = {name for name, *_ in launch["env"]}  # the variables that the job sets itself
         variables = {name: value for name, value in self._interpreter.environment.items() if name not in own}
         launch = launch | {"variables": variables | launch["variables"]}
-        return {"do": "assign", "worker": worker, "launch": launch | _program(self._interpreter, json.dumps(work))}
+        return {
+            "do": "assign",
+            "worker": class_process,
+            "launch": launch | _program(self._interpreter, json.dumps(work)),
+        }
 
     def refill(self) -> None:
-        """Start workers until enough are waiting."""
+        """Start class processes until enough are waiting."""
         wanted = self._waiting_min or int(self._spare_timer is not None)
         while self._modules and self._pause_timer is None and len(self._waiting) < wanted:
             key = f"worker-{next(self._numbers)}"
-            if not self._send({"do": "warm", "launch": _worker_launch(self._interpreter, key, "", self._modules)}):
+            if not self._send(
+                {"do": "warm", "launch": _class_process_launch(self._interpreter, key, "", self._modules)}
+            ):
                 return
             self._waiting[key] = None
 
     def use(self, interpreter: Interpreter) -> None:
-        """Start further workers in this way, and end the waiting ones that were started in another."""
+        """Start further class processes in this way, and end the waiting ones that were started in another."""
         if interpreter != self._interpreter:
             self._interpreter = interpreter
             self.end_waiting()
 
     def keep_spare(self, module: str, seconds: float) -> None:
-        """Keep one worker waiting for at least this long. A new one imports `module` too."""
+        """Keep one class process waiting for at least this long. A new one imports `module` too."""
         if self._is_closed:
             return
         self._remember_module(module)
@@ -185,7 +191,7 @@ class ClassProcessPool:
         work = json.dumps({"scan": list(modules), "into": str(path)})
         ended = self._scans[key] = asyncio.get_running_loop().create_future()
         try:
-            launch = _worker_launch(interpreter, key, work, timeout_s=IMPORT_S_MAX)
+            launch = _class_process_launch(interpreter, key, work, timeout_s=IMPORT_S_MAX)
             result: dict[str, Any] = {"outcome": "lost"}
             if self._send({"do": "assign", "worker": "", "launch": launch}):
                 result = await ended
@@ -200,7 +206,7 @@ class ClassProcessPool:
             await asyncio.to_thread(path.unlink, missing_ok=True)
 
     def handle_message(self, message: dict[str, Any]) -> bool:
-        """Handle a guardian message about a worker or an import. Returns False for a message about an attempt."""
+        """Handle a guardian message about a class process or an import. Returns False for one about an attempt."""
         key = message["key"]
         if key in self._scans and message["is"] == "ended" and not self._scans[key].done():
             self._scans[key].set_result(message)
@@ -208,21 +214,21 @@ class ClassProcessPool:
             return str(key).startswith("import-")
         if message["is"] == "ended" and key in self._waiting:
             del self._waiting[key]
-            self._on_worker_died(message)
+            self._on_class_process_died(message)
         return True
 
     def end_waiting(self, reason: str = "its modules are imported again") -> None:
-        """End the workers that wait. `refill` then starts others, which import the modules again."""
+        """End the class processes that wait. `refill` then starts others, which import the modules again."""
         for key in self._waiting:
             self._send({"do": "stop", "key": key, "reason": reason})
         self._waiting.clear()
-        self._pause_s = WORKER_PAUSE_S_MIN
+        self._pause_s = CLASS_PROCESS_PAUSE_S_MIN
         if self._pause_timer is not None:
             self._pause_timer.cancel()
             self._pause_timer = None
 
     def on_guardian_dead(self) -> None:
-        """Forget all waiting workers, and mark running imports as lost. Their processes end with the guardian."""
+        """Forget the waiting class processes, and mark running imports as lost. Both end with the guardian."""
         self._waiting.clear()
         for scan in self._scans.values():
             if not scan.done():
@@ -235,14 +241,14 @@ class ClassProcessPool:
             if timer is not None:
                 timer.cancel()
 
-    def _on_worker_died(self, message: dict[str, Any]) -> None:
-        """Delay the next worker. This one probably died while importing a module, and the next would die there too."""
+    def _on_class_process_died(self, message: dict[str, Any]) -> None:
+        """Delay the next class process. This one probably died while importing a module, as the next one would."""
         if self._pause_timer is not None or not self._modules:
             return
         tail = message["output_tail"].strip().rpartition("\n")[2]
         log.warning("worker_died", extra={"reason": message["reason"], "output": tail, "pause_s": self._pause_s})
         self._pause_timer = asyncio.get_running_loop().call_later(self._pause_s, self._end_pause)
-        self._pause_s = min(2 * self._pause_s, WORKER_PAUSE_S_MAX)
+        self._pause_s = min(2 * self._pause_s, CLASS_PROCESS_PAUSE_S_MAX)
 
     def _end_pause(self) -> None:
         self._pause_timer = None
@@ -252,21 +258,21 @@ class ClassProcessPool:
         if module in self._modules:
             self._modules.remove(module)
         self._modules.append(module)
-        del self._modules[:-WORKER_MODULES_MAX]
+        del self._modules[:-CLASS_PROCESS_MODULES_MAX]
 
 
 def _program(interpreter: Interpreter, work: str, modules: Iterable[str] = ()) -> dict[str, Any]:
-    """Return the fields that a launch needs to start a worker."""
+    """Return the fields that a launch needs to start a class process."""
     program = _CHANGE_DIRECTORY + _PROGRAM if interpreter.directory else _PROGRAM
     arguments = [json.dumps(interpreter.search_path), json.dumps(list(modules)), *filter(None, [interpreter.directory])]
     argv = [interpreter.python, "-X", "utf8", "-c", program, *arguments]
     return {"argv": argv, "worker": True, "work": work}
 
 
-def _worker_launch(
+def _class_process_launch(
     interpreter: Interpreter, key: str, work: str, modules: Iterable[str] = (), timeout_s: float = 0
 ) -> Launch:
-    """Return the launch of a worker that belongs to no attempt. Such a worker may outlive the lease of the node."""
+    """Return the launch of a class process that belongs to no attempt. It may outlive the lease of the node."""
     launch = Launch(
         key=key,
         argv=[],

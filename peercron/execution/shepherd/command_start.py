@@ -126,7 +126,8 @@ def program_of(launch: Launch) -> list[str]:
 
 def command_environment(launch: Launch, mark: str) -> dict[str, str]:
     """Return the variables of a command. Raises LaunchError or Unresolved."""
-    # A worker can start before it has an attempt. So it gets the variables in the job's `env` later, with the attempt.
+    # A class process can start before it has an attempt. So it gets the variables in the job's `env` later, with the
+    # attempt.
     entries = {} if launch["worker"] else resolve(launch["env"], os.environ)
     inherited = inherited_variables(launch["environ"]) if "environ" in launch else _inherited()
     base = base_environment(inherited, _find_user(launch["user"]))

@@ -16,7 +16,7 @@ class Usage:
     `add` is called for each exited child of the shepherd. A child's usage includes that of the processes it reaped.
     """
 
-    #: Processor time that a worker had used before it got the attempt.
+    #: Processor time that a class process had used before it got the attempt.
     before_ms: float = 0.0
     _cpu_ms: float = 0.0
     #: The highest peak memory (resident set size) of any one process.

@@ -102,13 +102,13 @@ class Shepherd:
         self._selector = selectors.DefaultSelector()
         self._record = self._record_path()
         self._mark = os.urandom(16).hex()
-        self._worker: LineSocket | None = None
+        self._class_process: LineSocket | None = None
         self._guardian_died = False
 
         #: Pid of the command. 0: no process was started for it.
         self._command = 0
         self._start_pipe = StartPipe(held=launch["held"])
-        #: True: it is certain that the command (or, in a worker, the Python job) has not begun to run.
+        #: True: it is certain that the command (or, in a class process, the Python job) has not begun to run.
         self._never_started = True
         #: True: the exec of the command is over, whether it succeeded or failed.
         self._exec_done = False
@@ -122,7 +122,7 @@ class Shepherd:
         self._usage = Usage()
         self._result_files: StepResult | None = None
         #: The result of a job class: (its JSON, "") if it was kept, or ("", the reason) if it was dropped.
-        self._worker_result: tuple[str, str] = "", ""
+        self._class_process_result: tuple[str, str] = "", ""
         #: The exception of a call, as JSON. Empty: none.
         self._raised = ""
 
@@ -175,9 +175,10 @@ class Shepherd:
     def _is_reusable(self) -> bool:
         """Return whether this process can serve another attempt.
 
-        It can if the last attempt was a command, not a worker, and ended by itself without leaving processes behind.
+        It can if the last attempt was a command, not a class process, and ended by itself without leaving processes
+        behind.
         """
-        return self._worker is None and not self._released and not self._end_reason and self._kill_at == math.inf
+        return self._class_process is None and not self._released and not self._end_reason and self._kill_at == math.inf
 
     def _close(self) -> None:
         self._selector.close()
@@ -274,7 +275,7 @@ class Shepherd:
         self._error_pipe, error = os.pipe2(os.O_CLOEXEC)
         shepherd, stdin = os.getpid(), -1
         if self._launch["worker"]:
-            stdin = self._open_worker_socket()
+            stdin = self._open_class_process_socket()
         elif "input" in self._launch:
             stdin = linux.file_in_memory(b64decode(self._launch["input"]))
         if "container" in self._launch:
@@ -308,7 +309,7 @@ class Shepherd:
             self._send_work()
 
     def _let_start(self) -> None:
-        """Let the forked child execute the command. In a worker, the job itself starts later, in `_send_work`."""
+        """Let the forked child execute the command. In a class process, the job starts later, in `_send_work`."""
         self._never_started = self._launch["worker"]
         self._start_pipe.start()
 
@@ -346,23 +347,23 @@ class Shepherd:
         self._report_start_at = math.inf
         self._send({"started_ms": self._started_ms})
 
-    # Job classes, which run in worker processes.
+    # Job classes, which run in class processes.
 
-    def _open_worker_socket(self) -> int:
-        """Open the socket to the worker, and return the descriptor of its other end: the worker's standard input."""
-        own, workers = socket.socketpair()
-        self._worker = LineSocket(
+    def _open_class_process_socket(self) -> int:
+        """Open the socket to the class process, and return the descriptor of its other end, which is its stdin."""
+        own, class_processes = socket.socketpair()
+        self._class_process = LineSocket(
             own,
             self._selector,
-            on_line=self._handle_worker_line,
-            on_close=lambda: None,  # the worker's exit is noticed by `_reap`
+            on_line=self._handle_class_process_line,
+            on_close=lambda: None,  # the class process's exit is noticed by `_reap`
             close_on_send_error=False,
         )
-        return workers.detach()
+        return class_processes.detach()
 
     def _assign(self, launch: Launch) -> None:
-        """Give the waiting worker its attempt. From now on this shepherd serves that attempt."""
-        self._read_rest_of_output()  # what the worker wrote while it waited is not output of the attempt
+        """Give the waiting class process its attempt. From now on this shepherd serves that attempt."""
+        self._read_rest_of_output()  # what the class process wrote while it waited is not output of the attempt
         self._output.finish()
         waiting_record, self._launch = self._record, launch
         self._memory = self._new_memory_limit()
@@ -378,7 +379,7 @@ class Shepherd:
             self._send_work()
 
     def _send_work(self) -> None:
-        assert self._worker is not None
+        assert self._class_process is not None
         launch = self._launch
         if not self._read_references():
             self._kill_at = now()
@@ -386,22 +387,22 @@ class Shepherd:
             environment = {**resolve(launch["env"], os.environ), **launch["variables"]}
             work = {"environment": environment, "cwd": launch["cwd"], "work": json.loads(launch["work"])}
             self._never_started = False
-            self._worker.send(work)
+            self._class_process.send(work)
 
-    def _handle_worker_line(self, line: bytes) -> None:
-        """Store what the worker reports.
+    def _handle_class_process_line(self, line: bytes) -> None:
+        """Store what the class process reports.
 
         The job could forge such a report. That is harmless, because the job can choose its exit code anyway.
         """
         try:
             message = decode(line)
-        except ValueError:  # not from the worker: the job wrote to this descriptor
+        except ValueError:  # not from the class process: the job wrote to this descriptor
             return
         if "begun" in message and self._started_ms is None:
             self._report_start()
             self._send_start()
         elif "result" in message:
-            self._worker_result = str(message["result"]), str(message.get("dropped", ""))
+            self._class_process_result = str(message["result"]), str(message.get("dropped", ""))
         elif "raised" in message:
             self._raised = exception_json(str(message["raised"]), self._mask.text(str(message.get("traceback", ""))))
         elif "failed" in message:
@@ -550,8 +551,8 @@ class Shepherd:
     def _report_result(self) -> None:
         if self._command and not self._exec_done:
             self._read_exec_result()
-        if self._worker is not None:
-            self._worker.read_rest()
+        if self._class_process is not None:
+            self._class_process.read_rest()
         self._read_rest_of_output()
         self._output.finish()
         result = self._container.complete(self._result()) if self._container else self._result()
@@ -566,7 +567,9 @@ class Shepherd:
             exit_code = os.waitstatus_to_exitcode(self._status or 0)
             self._failure = (f"exit code {exit_code}: {cause}", exit_code)
         reason, code = self._failure or ("", None)
-        result, dropped = self._result_files.take() if self._result_files and not self._worker else self._worker_result
+        result, dropped = (
+            self._result_files.take() if self._result_files and not self._class_process else self._class_process_result
+        )
         return {
             "result": result,
             **({"raised": self._raised} if self._raised else {}),

@@ -16,12 +16,12 @@ import pytest
 
 from peercron.core.model.task_kinds import ClassTask
 from peercron.execution.constants import (
+    CLASS_PROCESS_MODULES_MAX,
+    CLASS_PROCESS_PAUSE_S_MAX,
+    CLASS_PROCESS_PAUSE_S_MIN,
+    CLASS_PROCESSES_WAITING,
     IMPORT_PAUSE_S,
     IMPORT_S_MAX,
-    WORKER_MODULES_MAX,
-    WORKER_PAUSE_S_MAX,
-    WORKER_PAUSE_S_MIN,
-    WORKERS_WAITING,
 )
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.interfaces import AttemptSpec, ExecutionConfig, ImportedModule
@@ -88,7 +88,7 @@ def test_a_few_workers_import_the_modules_and_wait(make: Callable[..., Pool]) ->
         for _ in range(2):
             pool.pool.refill()
         first, *others = pool.take()
-        assert len(others) == WORKERS_WAITING - 1
+        assert len(others) == CLASS_PROCESSES_WAITING - 1
         launch = first["launch"]
         assert (first["do"], launch.pop("argv")[:4]) == ("warm", [sys.executable, "-X", "utf8", "-c"])
         assert launch.pop("variables")["PYTHONPATH"] == "/code"
@@ -156,11 +156,11 @@ def test_workers_import_the_modules_that_were_used_last(make: Callable[..., Pool
         pool.pool.refill()
         assert modules_of(pool.take()[0]["launch"]) == ["second", "first", "a"]
         pool.pool.end_waiting()
-        for n in range(WORKER_MODULES_MAX - 1):
+        for n in range(CLASS_PROCESS_MODULES_MAX - 1):
             pool.assign(f"m{n}:C")
         pool.take()
         pool.pool.refill()
-        assert modules_of(pool.take()[0]["launch"]) == ["a", *(f"m{n}" for n in range(WORKER_MODULES_MAX - 1))]
+        assert modules_of(pool.take()[0]["launch"]) == ["a", *(f"m{n}" for n in range(CLASS_PROCESS_MODULES_MAX - 1))]
 
     run(test())
 
@@ -177,15 +177,15 @@ def test_a_worker_that_dies_while_it_waits_is_replaced_after_a_growing_pause(
         await asyncio.sleep(300)
         starts_s = sorted({when_s for when_s, _ in pool.sent})
         pauses_s = [later - earlier for earlier, later in pairwise(starts_s)]
-        doubled = [WORKER_PAUSE_S_MIN * 2**n for n in range(6)]
-        assert pauses_s[:8] == pytest.approx([*doubled, WORKER_PAUSE_S_MAX, WORKER_PAUSE_S_MAX])
+        doubled = [CLASS_PROCESS_PAUSE_S_MIN * 2**n for n in range(6)]
+        assert pauses_s[:8] == pytest.approx([*doubled, CLASS_PROCESS_PAUSE_S_MAX, CLASS_PROCESS_PAUSE_S_MAX])
         pool.on_message = lambda _: None
-        await asyncio.sleep(WORKER_PAUSE_S_MAX)
+        await asyncio.sleep(CLASS_PROCESS_PAUSE_S_MAX)
         pool.assign("deadly:C")  # a waiting worker got an attempt, so the next pause is short again
         pool.take()
         pool.pool.handle_message({**DIED, "key": next(iter(pool.pool._waiting))})
-        await asyncio.sleep(WORKER_PAUSE_S_MIN * 1.5)
-        assert len(pool.take()) == WORKERS_WAITING
+        await asyncio.sleep(CLASS_PROCESS_PAUSE_S_MIN * 1.5)
+        assert len(pool.take()) == CLASS_PROCESSES_WAITING
         pool.pool.close()
 
     caplog.set_level(logging.WARNING)
@@ -200,7 +200,7 @@ def test_no_worker_starts_during_the_pause_and_new_code_ends_the_pause(make: Cal
         pool.pool.refill()
         pool.pool.handle_message({"is": "started", "key": "worker-1", "started_ms": 5})
         pool.pool.refill()
-        assert len(pool.take()) == WORKERS_WAITING
+        assert len(pool.take()) == CLASS_PROCESSES_WAITING
         for renewed in (False, True):
             if renewed:
                 pool.pool.end_waiting()
@@ -208,9 +208,9 @@ def test_no_worker_starts_during_the_pause_and_new_code_ends_the_pause(make: Cal
             pool.pool.handle_message({**DIED, "key": next(iter(pool.pool._waiting))})
             pool.take()
             pool.pool.refill()
-            await asyncio.sleep(0.75 * WORKER_PAUSE_S_MIN)
+            await asyncio.sleep(0.75 * CLASS_PROCESS_PAUSE_S_MIN)
             assert pool.take() == []
-        await asyncio.sleep(0.5 * WORKER_PAUSE_S_MIN)
+        await asyncio.sleep(0.5 * CLASS_PROCESS_PAUSE_S_MIN)
         assert len(pool.take()) == 1
         pool.pool.close()
 
@@ -225,8 +225,8 @@ def test_the_workers_of_a_node_that_is_stopping_end_without_a_warning(
         pool.pool.refill()
         pool.pool.close()
         pool.pool.handle_message({**DIED, "key": "worker-1"})
-        await asyncio.sleep(WORKER_PAUSE_S_MAX)
-        assert len(pool.take()) == WORKERS_WAITING
+        await asyncio.sleep(CLASS_PROCESS_PAUSE_S_MAX)
+        assert len(pool.take()) == CLASS_PROCESSES_WAITING
 
     run(test())
     assert caplog.text == ""
@@ -241,7 +241,7 @@ def test_new_code_replaces_the_waiting_workers_at_once(make: Callable[..., Pool]
         pool.pool.end_waiting()
         pool.pool.refill()
         stop, *starts = pool.take()
-        assert (stop["do"], stop["key"], len(starts)) == ("stop", "worker-2", WORKERS_WAITING)
+        assert (stop["do"], stop["key"], len(starts)) == ("stop", "worker-2", CLASS_PROCESSES_WAITING)
         assert pool.pool.handle_message({**DIED, "key": "worker-2"}), "the end of a stopped worker is expected"
         assert pool.pool._pause_timer is None
         pool.pool.close()
