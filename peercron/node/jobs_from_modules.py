@@ -68,8 +68,8 @@ class JobImports:
         """Import all modules, and apply the jobs of those that can be imported. Problems are logged.
 
         Args:
-            renew_class_processes: also replace the idle worker processes. They may have imported an older version of the
-                modules, and later attempts would run that version.
+            renew_class_processes: also replace the idle class processes. They may have imported an older version of
+                the modules, and later attempts would run that version.
         """
         found = await self._executor.scan(renew_class_processes=renew_class_processes)
         PROBLEMS.forget(_WARNINGS)
