@@ -9,10 +9,18 @@ Every pattern is anchored, or has only bounded repeats. So the time is linear in
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from enum import IntEnum
 from typing import Final, NamedTuple
 
 from peercron.core.terminal_text import shown_line
+
+#: The error line is searched in this many bytes at the end of an output. Java's longest stack traces fit.
+SEARCHED_BYTES_MAX: Final = 64 * 1024
+#: After this many rows of ordinary output, the program has most likely got over an error. Trailers do not count.
+PLAIN_ROWS_MAX: Final = 100
+#: Precedes the error line in a tail that has lost the part of the output in which that line stands.
+KEPT_MARK: Final = "... among them: "
 
 
 class Rank(IntEnum):
@@ -59,10 +67,12 @@ _TRAILER: Final = _any_of(
 _CAUSE_WORDS: Final = _any_of(
     r"\b(?:no such |no space left|not permitted|denied|refused|reset by peer|timed out|unreachable|no route to host"
     r"|not found|does not exist|already (?:exists|in use)|file exists|(?:is|not) a directory|directory not empty"
-    r"|read-only file|too many (?:open|levels|links)|too (?:large|long)|quota exceeded|broken pipe|out of memory"
-    r"|cannot allocate|resource busy|temporarily unavailable|input/output error|bad file descriptor|stale file handle"
+    r"|read-only file|too many (?:open|levels|links)|too (?:large|long)|quota exceeded|broken pipe"
+    r"|out of (?:memory|disk|space)|cannot allocate"
+    r"|resource busy|temporarily unavailable|input/output error|bad file descriptor|stale file handle"
     r"|invalid argument|exec format error|text file busy|name or service not known|deadline exceeded"
-    r"|unbound variable|parameter (?:null or )?not set|bad substitution|syntax error|division by|unexpected e(?:of|nd))",
+    r"|unbound variable|parameter (?:null or )?not set|bad substitution|syntax error|division by"
+    r"|unexpected e(?:of|nd)|(?:disk|is) full|is locked|deadlock|unauthorized|forbidden)",
     flags=re.IGNORECASE,
 )
 _ERROR_WORDS: Final = _any_of(
@@ -96,23 +106,29 @@ def find_error_line(output: str) -> ErrorLine:
     >>> find_error_line("3 invoices have no customer\nmake: *** [Makefile:2: check] Error 1\n")
     ErrorLine(text='3 invoices have no customer', is_error=False, number=1)
     """
-    best, best_rank, below = ErrorLine(), -1, ""
+    best, best_rank, below, plain_rows = ErrorLine(), -1, "", 0
+    for number, row in _rows_from_end(output):
+        text = row.strip()
+        rank = _rank(text, is_indented=row[0].isspace())
+        if rank >= Rank.VAGUE and text.endswith(":") and below:
+            # The message follows its heading, as after Rust's "panicked at main.rs:2:5:".
+            text = f"{text} {below}"
+            rank = max(Rank.VAGUE, _rank(text, is_indented=False))
+        if rank > best_rank:
+            best, best_rank = ErrorLine(text, rank is Rank.CAUSE, number), rank
+        plain_rows += rank is Rank.PLAIN
+        if rank is Rank.CAUSE or plain_rows > PLAIN_ROWS_MAX:
+            break
+        below = "" if _TRAILER.match(row.strip()) else row.strip()
+    return best
+
+
+def _rows_from_end(output: str) -> Iterator[tuple[int, str]]:
+    """Yield the rows that are not blank, each after the number of its line."""
     lines = output.split("\n")
     for number in range(len(lines), 0, -1):
-        for row in reversed(shown_line(lines[number - 1]).split("\n")):
-            if not (text := row.strip()):
-                continue
-            rank = _rank(text, is_indented=row[0].isspace())
-            if rank >= Rank.VAGUE and text.endswith(":") and below:
-                # The message follows its heading, as after Rust's "panicked at main.rs:2:5:".
-                text = f"{text} {below}"
-                rank = max(Rank.VAGUE, _rank(text, is_indented=False))
-            if rank is Rank.CAUSE:
-                return ErrorLine(text, True, number)
-            if rank > best_rank:
-                best, best_rank = ErrorLine(text, False, number), rank
-            below = "" if _TRAILER.match(row.strip()) else row.strip()
-    return best
+        if line := lines[number - 1].removeprefix(KEPT_MARK):
+            yield from ((number, row) for row in reversed(shown_line(line).split("\n")) if row.strip())
 
 
 def _rank(text: str, *, is_indented: bool) -> Rank:

@@ -33,6 +33,6 @@ def error_line_of(run: Run | None, chars_max: int = ERROR_LINE_LENGTH_MAX) -> Er
     return error_line(final.output_tail, chars_max) if final is not None else ErrorLine()
 
 
-def error_line_by_id(state: ClusterState, run_id: str) -> ErrorLine:
+def error_line_by_id(state: ClusterState, run_id: str, chars_max: int = ERROR_LINE_LENGTH_MAX) -> ErrorLine:
     """Return `error_line_of` the run with this id. It is empty if the state has no such run."""
-    return error_line_of(find_run(state, run_id) if run_id else None)
+    return error_line_of(find_run(state, run_id) if run_id else None, chars_max)

@@ -21,6 +21,7 @@ from peercron.core.queries.packed_flows import KnownFlow, start_of_flow, start_o
 from peercron.core.queries.runs import attempts_of, find_entry, find_run
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
+from peercron.views.error_lines import error_line_of
 from peercron.views.explain_slot import local_zone
 from peercron.views.json_rows import instant
 
@@ -160,6 +161,8 @@ def _add_run(view: StepView, state: ClusterState, step: Step, run: Run | None) -
         view["started_at"], view["duration_ms"] = instant(started_ms), _duration_ms(started_ms, run.finished_ms)
         view["nodes"] = list(dict.fromkeys(name_of(state, attempt.member) for attempt in tries))[:NODES_NAMED_MAX]
         view["attempts"] = max((attempt.n for attempt in tries), default=0)  # each shard counts its attempts from 1
+        if error := error_line_of(run).text:
+            view["error"] = error
     elif (entry := find_entry(state, step.run_id)) is not None:
         view["nodes"], view["attempts"] = [name_of(state, entry.member)] if entry.member else [], entry.attempts
 

@@ -15,7 +15,7 @@ from peercron.core.queries.packed_runs import unpack_entry
 from peercron.core.queries.runs import live_runs
 from peercron.core.queries.workers import workers_of
 from peercron.core.reasons import words
-from peercron.core.terminal_text import last_unindented_line
+from peercron.views.error_lines import error_line
 from peercron.views.json_rows import instant
 from peercron.views.shard_summaries import (
     FAILED_STATES,
@@ -105,8 +105,8 @@ def _outcome(state: ClusterState, row: ShardRow) -> HostOutcome:
 
 
 def _by_error_line(row: ShardRow) -> ShardRow:
-    """Drop the reason of a shard that has an error line, so that equal lines form one group whatever the exit code."""
-    has_line = bool(row.attempts and last_unindented_line(row.attempts[-1].output_tail))
+    """Drop the reason of a shard whose error line names a cause: it forms one group whatever the exit code."""
+    has_line = bool(row.attempts and error_line(row.attempts[-1].output_tail).is_error)
     return row._replace(state=RunState.FAILED, reason="") if has_line else row
 
 

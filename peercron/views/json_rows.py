@@ -25,8 +25,8 @@ from peercron.core.reasons import code_of, words
 from peercron.core.reasons.outcomes import attempt_code, outcome_code
 from peercron.core.schedule.moved_slots import upcoming_slot_of
 from peercron.core.schedule.slots import ScheduleError
-from peercron.core.terminal_text import last_unindented_line
 from peercron.views.disconnected_attempts import disconnection, earliest_move_ms
+from peercron.views.error_lines import error_line, error_line_of
 from peercron.views.shard_summaries import (
     ERROR_CHARS_MAX,
     FAILED_STATES,
@@ -86,6 +86,8 @@ def run_view(state: ClusterState, run: Run) -> RunView:
         "output_tail": run.attempts[-1].output_tail if run.attempts else "",
         "flow": "" if run.flow == ALONE else run.flow,
     }
+    if error := error_line_of(run).text:
+        view["error"] = error
     if run.revision_number:
         view["revision_number"] = run.revision_number
     if item := item_of(state, run):
@@ -167,8 +169,9 @@ def shard_view(state: ClusterState, run: Run, row: ShardRow) -> ShardView:
         "reason_code": outcome_code(row.state, row.reason),
         "attempt": _attempt_view(state, last) if last is not None else None,
     }
-    if last is not None and row.state in FAILED_STATES and (error := last_unindented_line(last.output_tail)):
-        view["error"] = error[:ERROR_CHARS_MAX]
+    tail = last.output_tail if last is not None and row.state in FAILED_STATES else ""
+    if error := error_line(tail, ERROR_CHARS_MAX).text:
+        view["error"] = error
     return view
 
 

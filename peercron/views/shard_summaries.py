@@ -14,7 +14,7 @@ from peercron.core.placement.shard_actions import live_shards, member_of_shard
 from peercron.core.queries.disconnected_attempts import is_disconnected
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.reasons import parts_of, words
-from peercron.core.terminal_text import last_unindented_line
+from peercron.views.error_lines import error_line
 from peercron.views.name_lists import NAMES_SHOWN
 
 if TYPE_CHECKING:
@@ -96,7 +96,7 @@ def _failures(
     sentences = {reason: _shared_words(reason) for reason in {row.reason for row in failed}}
     for row in failed:
         node, tail = name_of(state, row.member), row.attempts[-1].output_tail if row.attempts else ""
-        line = last_unindented_line(redact(tail))[:ERROR_CHARS_MAX] if tail else ""
+        line = error_line(redact(tail), ERROR_CHARS_MAX).text if tail else ""
         shared = _without_name(line, node)
         key = (row.state, sentences[row.reason], shared)
         if (group := groups.get(key)) is not None:

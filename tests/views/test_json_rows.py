@@ -121,6 +121,7 @@ def test_the_view_of_a_run_has_all_its_data() -> None:
             }
         ],
         "output_tail": "oops",
+        "error": "oops",
         "flow": "",
     }
 

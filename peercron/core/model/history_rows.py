@@ -36,7 +36,7 @@ class HistoryRow:
     #: Id of the flow to which the run or slot belongs. Empty: it belongs to no flow. `model.flows.ALONE`: a user
     #: started the run without its downstream jobs.
     flow: str = ""
-    #: The last line of the output, if the run did not succeed.
+    #: The error line of the output, if the run did not succeed.
     last_line: str = ""
     #: CPU time of all processes of the run, and the memory of its largest process. None: not measured.
     cpu_ms: int | None = None

@@ -6,15 +6,15 @@ from collections.abc import Sequence
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.error_lines import find_error_line, shortened
 from peercron.core.model.history_rows import HistoryRow, JobMove
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_runs import id_of_packed, unpack_entry, unpack_run
 from peercron.core.queries.runs import attempts_of, packed_since
 from peercron.core.queries.workers import worker_named
-from peercron.core.terminal_text import last_shown_line
 
-#: The last line of a run's output is cut to this length.
+#: The error line of a run is shortened to this length.
 LAST_LINE_LENGTH_MAX: Final = 200
 #: A row names at most this many nodes.
 NODES_NAMED_MAX: Final = 32
@@ -137,5 +137,4 @@ def marks_of_node(state: ClusterState, name: str) -> tuple[str, ...]:
 
 
 def _last_line(output: str) -> str:
-    """Return the last line that shows any text, as plain text."""
-    return last_shown_line(output)[:LAST_LINE_LENGTH_MAX]
+    return shortened(find_error_line(output).text, LAST_LINE_LENGTH_MAX)

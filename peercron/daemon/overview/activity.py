@@ -12,7 +12,6 @@ from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.expectations import long_runs
 from peercron.core.schedule.slots import ScheduleError, mean_period_ms
 from peercron.daemon.overview.conditions import Unwell
-from peercron.daemon.overview.error_lines import FAILURES
 from peercron.daemon.overview.job_selection import select_jobs
 from peercron.daemon.overview.job_summaries import next_slot_of
 from peercron.daemon.overview.running import COMPARED_MAX, oldest_running, usual_of
@@ -26,6 +25,7 @@ from peercron.node.history.queries import Window, count_outcomes
 from peercron.node.history_queries import missing
 from peercron.node.port import NodePort
 from peercron.views.activity_report import is_too_long, started_ms
+from peercron.views.error_lines import FAILURES
 from peercron.views.json_rows import instant
 
 RUNNING_NAMED: Final = 8

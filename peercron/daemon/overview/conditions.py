@@ -14,9 +14,9 @@ from peercron.core.model.runs import RunState
 from peercron.core.queries.packed_runs import quoted_outcome
 from peercron.core.queries.runs import last_entry
 from peercron.core.queries.streaks import problem_of
-from peercron.daemon.overview.error_lines import FAILURES, error_line_by_id
 from peercron.formats.api.overview import Condition
 from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.views.error_lines import FAILURES, error_line_by_id
 
 FAILING_KINDS: Final = frozenset({ProblemKind.FAILED, ProblemKind.MISSED})
 OVERDUE_KINDS: Final = frozenset(
@@ -78,6 +78,6 @@ def last_error_line(state: ClusterState, job: Job) -> str:
     """Return the error line of the run with which a job is failing, or "" if there is none."""
     failed = problem_of(state, ProblemKind.FAILED, job.key)
     if failed is not None:
-        return error_line_by_id(state, failed.run_id)
+        return error_line_by_id(state, failed.run_id).text
     last = last_entry(state, job.uid)
-    return error_line_by_id(state, last.run_id) if last is not None and last.outcome in FAILURES else ""
+    return error_line_by_id(state, last.run_id).text if last is not None and last.outcome in FAILURES else ""

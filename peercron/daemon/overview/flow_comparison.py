@@ -8,8 +8,9 @@ from statistics import median_low
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.error_lines import ErrorLine
+from peercron.core.queries.history_rows import LAST_LINE_LENGTH_MAX
 from peercron.core.queries.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows
-from peercron.daemon.overview.error_lines import FAILURES, error_line, error_line_by_id
 from peercron.errors import Refused
 from peercron.formats.api import flows as api
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
@@ -18,6 +19,7 @@ from peercron.node.history.queries import find_run
 from peercron.node.port import NodePort
 from peercron.units import parse_instant_ms
 from peercron.views.activity_report import LONG_FACTOR, LONG_MS_MIN
+from peercron.views.error_lines import FAILURES, error_line, error_line_by_id
 from peercron.views.flows import flow_view_in_parts
 
 #: The flows of a job are listed in pages of this size. The usual times come from a page and the one before it.
@@ -104,13 +106,17 @@ async def _same_errors(
         for job in failed
         if (step := steps[of["id"]].get(job)) and step["run"] and step["state"] in _FAILED
     }
-    # The history has only the very last line, which may be a frame of a stack trace. So the state comes first.
-    kept = {run_id: error_line_by_id(node.state, run_id) async for run_id in iterate_cooperatively(runs.values())}
+    # Long lines are shortened as in the history, so that the lines from both places can be equal.
+    kept = {
+        run_id: error_line_by_id(node.state, run_id, LAST_LINE_LENGTH_MAX)
+        async for run_id in iterate_cooperatively(runs.values())
+    }
 
     def line(connection: sqlite3.Connection, of: api.FlowView, job: str) -> str:
         run_id = runs.get((of["id"], job), "")
-        row = find_run(connection, run_id) if run_id and not kept[run_id] else None
-        return kept.get(run_id, "") if row is None else error_line(row.last_line)
+        row = find_run(connection, run_id) if run_id and not kept[run_id].text else None
+        found = kept.get(run_id, ErrorLine()) if row is None else error_line(row.last_line)
+        return found.text if found.is_error else ""
 
     def search(connection: sqlite3.Connection) -> dict[str, api.FlowView]:
         lines = {job: line(connection, flow, job) for job in failed}

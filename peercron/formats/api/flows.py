@@ -24,6 +24,7 @@ class StepView(TypedDict):
     attempts: number of attempts
     result: the JSON object that the step returned for later steps
     after: the steps for which it waits
+    error: the error line of its run; missing: there is none, or the cluster no longer keeps the run
     """
 
     job: Key
@@ -38,6 +39,7 @@ class StepView(TypedDict):
     attempts: Count
     result: dict[str, AnyJson] | None
     after: list[Key]
+    error: NotRequired[str]
 
 
 class FlowView(TypedDict):

@@ -44,7 +44,7 @@ class EndedRun(TypedDict):
     more_nodes: number of the nodes that `nodes` leaves out; missing: none
     took_ms: from the start of the first attempt to the end of the run, or up to now; null: no start is known
     flow: id of the flow to which it belongs; empty: none
-    last_line: the last line of the output, if the run did not succeed
+    last_line: the error line of the output, if the run did not succeed
     cpu_ms: CPU time of all its processes; null: not measured
     peak_bytes: memory of its largest process; null: not measured
     revision_number: number of the job's revision with which the run began; missing: not known, or it has not begun

@@ -26,7 +26,7 @@ class LogLines(TypedDict):
     bytes: size of the output so far
     ended: true if the attempt is over; else the last line may grow, and more may follow
     full: true if the output of a live attempt has reached its limit; its last part is added when the attempt ends
-    error_line: if the attempt has failed or timed out, the number of its last line that is not indented; else null
+    error_line: if the attempt has failed or timed out, the number of the line that says why; else null
     missing: why only the end of the output is known, or nothing of it; the numbers then count the known lines; empty:
         the output is whole
     """

@@ -76,7 +76,7 @@ class ShardView(TypedDict):
 class ShardFailures(TypedDict):
     """Shards that have failed in the same way.
 
-    error: the last line of their output that is not indented, with <node> for the name of each shard's own node; empty:
+    error: the error line of their output, with <node> for the name of each shard's own node; empty:
         they had no output, or it is not kept
     nodes: the first of their nodes
     node_count: number of all their nodes
@@ -175,6 +175,7 @@ class RunView(TypedDict):
     not_before: the next attempt does not start before this instant
     mode: how the nodes share the run; null: the job was deleted, or only the history has the run
     output_tail: the end of the last attempt's output
+    error: the line of the output that says why the run has failed, timed out or was lost; missing: there is none
     queue: the queue of the item that this run processes or waits for
     parent: the run that this is a shard of
     shards: one for each node that shares the run; of more than 64, only the 64 that most need attention, such as failed
@@ -208,6 +209,7 @@ class RunView(TypedDict):
     attempts: list[AttemptView]
     output_tail: str
     flow: str
+    error: NotRequired[str]
     queue: NotRequired[Key]
     item: NotRequired[Number | None]
     payload: NotRequired[PayloadView]

@@ -32,7 +32,7 @@ LAST = Attempt(
     started_ms=NOW + 11,
     finished_ms=NOW + 20,
     exit_code=3,
-    output_tail="first\n  out of disk \n\n",
+    output_tail="first\n  out of disk \n\ncleaning up\n",
     cpu_ms=5,
     peak_bytes=100,
 )
@@ -86,7 +86,7 @@ ROW = HistoryRow(
         ),
         (
             {"attempts": (replace(LAST, output_tail="x" * (LAST_LINE_LENGTH_MAX + 1)),)},
-            {"attempts": 1, "nodes": "a", "started_ms": NOW + 11, "last_line": "x" * LAST_LINE_LENGTH_MAX}
+            {"attempts": 1, "nodes": "a", "started_ms": NOW + 11, "last_line": "x" * 100 + "…" + "x" * 99}
             | {"cpu_ms": 5, "peak_bytes": 100},
         ),
     ],

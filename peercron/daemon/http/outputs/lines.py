@@ -10,8 +10,8 @@ import re
 from collections import deque
 from typing import Final, NamedTuple
 
-from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
-from peercron.core.terminal_text import rows_from_end, shown_line
+from peercron.core.error_lines import SEARCHED_BYTES_MAX, find_error_line
+from peercron.core.terminal_text import shown_line
 from peercron.formats.api.run_logs import MAP_PARTS, MatchingLine
 
 #: A page has no further line once it has this many bytes.
@@ -90,19 +90,14 @@ def _style_at(data: bytes, offset: int) -> str:
 
 
 def error_line_number(data: bytes) -> int | None:
-    r"""Return the number of the line that `last_unindented_line` finds in the tail. None: no line shows any text.
+    r"""Return the number of the error line. None: no line shows any text.
 
     >>> error_line_number(b"start\nIOException: disk full\n\t... 23 more\n\n")
     2
     """
-    tail = data[data.rfind(b"\n", 0, -OUTPUT_TAIL_BYTES_MAX) + 1 :].decode(errors="replace").split("\n")
-    last_shown = None
-    for number, line in zip(range(data.count(b"\n") + 1, 0, -1), reversed(tail), strict=False):
-        for row in rows_from_end(line):
-            if not row[0].isspace():
-                return number
-            last_shown = last_shown or number
-    return last_shown
+    start = max(0, len(data) - SEARCHED_BYTES_MAX)
+    number = find_error_line(data[start:].decode(errors="replace")).number
+    return data.count(b"\n", 0, start) + number if number else None
 
 
 def find_matches(data: bytes, text: str, *, line: int, limit: int, excerpts: bool) -> Matches:

@@ -24,12 +24,12 @@ from peercron.daemon.http.interfaces import BACKGROUND, CLOCK, node_of
 from peercron.daemon.http.preconditions import expected_existence
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.response import encoded_list
-from peercron.daemon.overview.error_lines import error_line_by_id
 from peercron.formats.api import alerts as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
 from peercron.formats.jobspec.references import parse_reference, render_reference
 from peercron.system.text.credentials import shown_address
+from peercron.views.error_lines import error_line_by_id
 from peercron.views.json_rows import instant
 
 #: Kinds of channels whose address is a secret. The address must stay in a file on the nodes.
@@ -177,7 +177,7 @@ def _problem_view(state: ClusterState, problem: Problem, untold: Container[tuple
         "count": problem.count,
         "run": problem.run_id,
         "reason": words(problem.reason),
-        "last_line": error_line_by_id(state, problem.run_id),
+        "last_line": error_line_by_id(state, problem.run_id).text,
         "told": [name for name in problem.told if name not in waiting and name not in problem.rejected_by],
         "waiting": waiting,
     }

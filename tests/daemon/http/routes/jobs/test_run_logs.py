@@ -35,7 +35,7 @@ async def picked(site, path, *names):
 
 async def test_every_node_reads_any_line(start_site, tmp_path):
     owner, other = await two_sites(start_site, tmp_path)
-    log = await failed(owner, OUTPUT + b"\x1b[31mFATAL\nfull\x1b[m\n\x1b[?25h\n")
+    log = await failed(owner, OUTPUT + b"\x1b[31mstop\nFATAL\x1b[m\n\x1b[?25h\n")
     for site in (owner, other):
         assert (await site.get(f"{log}/lines?line=38&before=1&limit=2")).json == {
             "attempt": 1,
@@ -50,7 +50,7 @@ async def test_every_node_reads_any_line(start_site, tmp_path):
             "missing": "",
         }
         at_error = await picked(site, f"{log}/lines?line=0&limit=1", "first", "lines", "style")
-        assert at_error == (5_002, ["full\x1b[m"], "\x1b[31m")
+        assert at_error == (5_002, ["FATAL\x1b[m"], "\x1b[31m")
         assert await picked(site, f"{log}/lines?line=9999&before=1", "first", "lines") == (5_003, ["\x1b[?25h"])
     assert (await other.get(f"{log}/lines?attempt=2")).status == 404
     assert (await other.get(f"{log}/lines?limit=1001")).status == 400
