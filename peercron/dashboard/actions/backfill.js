@@ -9,15 +9,20 @@ import { affected, ask } from "../parts/dialog.js";
 import { checkbox, field, input } from "../parts/fields.js";
 import { nameLink } from "../parts/status.js";
 
-/** @param {import("../parts/dialog.js").Values} values */
-function bodyOf({ from, to, force }) {
-  /** @param {string} local */
-  const instant = (local) => new Date(local).toJSON()?.replace(".000", "") ?? "";
-  return { from: instant(from), to: instant(to), force: Boolean(force) };
-}
+/** @param {string} local */
+const instant = (local) => new Date(local).toJSON()?.replace(".000", "") ?? "";
 
-/** Ask for a range, show its slots, and run them. Needs the scope "run". @param {string} key */
-export function backfill(key) {
+/**
+ * Show the slots of a range, and run them. Needs the scope "run".
+ * @param {string} key
+ * @param {{from: string, to: string}} [range] default: ask for it
+ */
+export function backfill(key, range) {
+  /** @param {import("../parts/dialog.js").Values} values */
+  const bodyOf = ({ from, to, force }) => ({
+    ...(range ?? { from: instant(from), to: instant(to) }),
+    force: Boolean(force),
+  });
   const path = `/v1/jobs/${part(key)}:backfill`;
   /** @param {string} label @param {string} name @param {number} at */
   const timeField = (label, name, at) =>
@@ -25,7 +30,7 @@ export function backfill(key) {
   return ask({
     title: `Backfill ${short(key)}?`,
     text: "Past slots that have not succeeded run now, with the jobs that follow them.",
-    content: [
+    content: !range && [
       h("div", { class: "fields" }, timeField("From", "from", now() - DAY), timeField("To", "to", now())),
       checkbox("Also slots that have succeeded", { name: "force" }),
     ],

@@ -1,13 +1,12 @@
 // Repeats and cancels runs. Both need the scope "run", and return whether the action was done.
 
 import { part, write } from "../lib/api.js";
-import { counted, quoted, short } from "../lib/text.js";
+import { quoted, short } from "../lib/text.js";
 import { moment } from "../lib/time.js";
-import { affected, ask } from "../parts/dialog.js";
+import { ask } from "../parts/dialog.js";
 import { checkbox } from "../parts/fields.js";
 import { nameLink } from "../parts/status.js";
-import { startedSummary, startedText } from "./jobs.js";
-import { forEach } from "./several.js";
+import { startedText } from "./jobs.js";
 
 /** @typedef {{id: string, job: string, scheduled_for?: string | null, state?: string, shard_summary?: unknown}} Run */
 
@@ -26,24 +25,6 @@ export function runAgain(run) {
     command: ({ failed }) => `run retry ${quoted(run.id)}${failed ? " --failed" : ""}`,
     submit: async ({ failed }) =>
       startedText(run.job, await write(`/v1/runs/${part(run.id)}:retry`, failed && { failed: true })),
-  });
-}
-
-/** Repeat one run of each of several jobs. @param {Run[]} runs */
-export function runAllAgain(runs) {
-  if (runs.length === 1) return runAgain(runs[0]);
-  const ids = new Map(runs.map(({ job, id }) => [job, id]));
-  /** @type {string[]} */
-  const skipped = [];
-  const retryAll = forEach([...ids.keys()], async (job) => {
-    if ((await write(`/v1/runs/${part(ids.get(job) ?? "")}:retry`)).state === "skipped") skipped.push(job);
-  });
-  return ask({
-    title: `Run ${counted(ids.size, "job")} again?`,
-    text: "Each repeats its last failed run.",
-    content: affected(runs.map((run) => [run.state ?? "failed", short(run.job), `for ${slotText(run)}`])),
-    verb: `Run ${counted(ids.size, "job")}`,
-    submit: (values, closed) => retryAll(values, closed).then(() => startedSummary(ids.size, skipped)),
   });
 }
 

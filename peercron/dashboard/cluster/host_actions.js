@@ -1,5 +1,6 @@
 // What can be done to one member or worker. All of it needs the scope admin.
 
+import { confirmDown } from "../actions/confirm_down.js";
 import { part, write } from "../lib/api.js";
 import { counted, quoted } from "../lib/text.js";
 import { ask } from "../parts/dialog.js";
@@ -39,19 +40,8 @@ export function drainAction(kind, host) {
 
 /** @param {Kind} kind @param {Host} host @returns {Item} */
 function confirmDownAction(kind, host) {
-  const { name, disconnected } = host;
-  if (!disconnected) return null;
-  return asking("Confirm down…", {
-    title: `Is the host of ${name} really off?`,
-    text: `${counted(disconnected, "disconnected attempt")} would then move at once. If the host is only cut off, its runs will be alive twice, and their locks will have two holders.`,
-    verb: "Confirm down",
-    danger: true,
-    command: `${kind} confirm-down ${quoted(name)}`,
-    submit: () =>
-      write(`${pathOf(kind, host)}:confirm-down`).then(
-        ({ lost }) => `${name} is down: ${counted(lost, "attempt")} lost`,
-      ),
-  });
+  if (!host.disconnected) return null;
+  return { label: "Confirm down…", scope: "admin", danger: true, onclick: () => confirmDown(kind, host) };
 }
 
 /** @param {Kind} kind @param {Host} host @param {string} text */

@@ -1,12 +1,13 @@
 // The list of queues, and the items of one queue. Showing an item does not receive it.
 
+import { queuePath, replayDeadLetters } from "../actions/queues.js";
 import { href } from "../lib/address.js";
-import { exactJson, part, read, readText, write } from "../lib/api.js";
+import { exactJson, read, readText, write } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { capitalized, counted, names, numberText, short, splitKey } from "../lib/text.js";
+import { capitalized, counted, names, numberText, short } from "../lib/text.js";
 import { inNotation } from "../lib/time.js";
 import { button, linkButton } from "../parts/buttons.js";
-import { affected, ask } from "../parts/dialog.js";
+import { ask } from "../parts/dialog.js";
 import { field, textarea } from "../parts/fields.js";
 import { foot, head, page } from "../parts/layout.js";
 import { empty } from "../parts/states.js";
@@ -17,8 +18,6 @@ import { EVERY_MS, keyOf, pageQuery, sharedData } from "./frame.js";
 const ITEMS = 500;
 const PAYLOAD_CHARACTERS = 300;
 
-/** @param {string} key */
-const pathOf = (key) => `/v1/queues/${part(splitKey(key).namespace)}/${part(splitKey(key).name)}`;
 /** @param {Api.QueueView} queue */
 const deadLettersOf = ({ namespace, dead_letters }) => href("queue", `${namespace}/${dead_letters}`);
 
@@ -97,8 +96,8 @@ export function queueView(key) {
     changedBy: ({ kind }) => kind === "queue",
     async load(signal) {
       const [queue, peeked] = await Promise.all([
-        read(pathOf(key), signal),
-        readText(`${pathOf(key)}/items?limit=${ITEMS}`, signal),
+        read(queuePath(key), signal),
+        readText(`${queuePath(key)}/items?limit=${ITEMS}`, signal),
       ]);
       return { queue, items: exactJson(peeked).items };
     },
@@ -135,29 +134,15 @@ function queueActions(queue, items) {
   return [
     queue.dead > 0 && linkButton(counted(queue.dead, "dead letter"), deadLettersOf(queue)),
     origins.length > 0 &&
-      button({ label: "Replay dead letters…", scope: "data", icon: "retry", onclick: () => replay(origins) }),
+      button({
+        label: "Replay dead letters…",
+        scope: "data",
+        icon: "retry",
+        onclick: () => replayDeadLetters(origins),
+      }),
     button({ label: "Purge…", scope: "data", disabled: !queue.items, onclick: () => purge(queue) }),
     button({ label: "Put an item…", scope: "data", icon: "plus", onclick: () => put(key) }),
   ];
-}
-
-/** @param {string[]} origins */
-function replay(origins) {
-  return ask({
-    title: "Replay the dead letters?",
-    text: "They go back to the end of their queue, and are received again.",
-    content: affected(origins.map((origin) => ["waiting", short(origin)])),
-    verb: "Replay",
-    command: `queue replay ${names(origins[0])}`,
-    async submit() {
-      let [replayed, left] = [0, 0];
-      for (const origin of origins) {
-        replayed += (await write(`${pathOf(origin)}:replay`)).replayed;
-        left += (await read(pathOf(origin))).dead;
-      }
-      return `Replayed ${counted(replayed, "dead letter")}${left ? `. ${numberText(left)} remain` : ""}`;
-    },
-  });
 }
 
 /** @param {Api.QueueView} queue */
@@ -171,7 +156,7 @@ function purge(queue) {
     danger: true,
     command: `queue purge ${names(key)}`,
     submit: async () =>
-      `Deleted ${counted((await write(`${pathOf(key)}/items`, undefined, { method: "DELETE" })).purged, "item")}`,
+      `Deleted ${counted((await write(`${queuePath(key)}/items`, undefined, { method: "DELETE" })).purged, "item")}`,
   });
 }
 
@@ -190,6 +175,6 @@ function put(key) {
     content: field("Payload", textarea({ class: "mono", name: "payload", placeholder: "JSON, or plain text" })),
     verb: "Put",
     submit: async ({ payload }) =>
-      `Item ${(await write(`${pathOf(key)}/items`, { payload: payloadOf(payload) })).id} is in the queue`,
+      `Item ${(await write(`${queuePath(key)}/items`, { payload: payloadOf(payload) })).id} is in the queue`,
   });
 }

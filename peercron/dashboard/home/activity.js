@@ -121,20 +121,26 @@ export function runningCard(result) {
 }
 
 /** @param {Api.RunningRun} run */
-function runningItem({ id, job, started_at, usual_ms, overdue, shards, ended_shards, on_hosts }) {
+function runningItem({ id, job, started_at, usual_ms, overdue, disconnected, shards, ended_shards, on_hosts }) {
   const took = Math.round((now() - toMs(started_at)) / SECOND) * SECOND;
   const text = shards
     ? `${numberText(ended_shards)} of ${counted(shards, on_hosts ? "host" : "shard")} · ${roughDuration(took)}`
     : `${roughDuration(took)}${usual_ms === null ? "" : `, usually ${roughDuration(usual_ms)}`}`;
   const share = shards ? ended_shards / shards : usual_ms ? took / usual_ms : null;
-  const bar = share !== null && meter(share, { tone: overdue ? "warn" : "live", label: "Progress" });
+  const bar = share !== null && meter(share, { tone: overdue || disconnected ? "warn" : "live", label: "Progress" });
   return h(
     "li",
     { key: id, "data-row": true },
-    stateIcon(overdue ? "overdue" : "running"),
+    stateIcon(disconnected ? "disconnected" : overdue ? "overdue" : "running"),
     nameLink(job, href("run", id)),
     h("span"),
-    h("span", { class: "below row small muted" }, text, h("span", { class: "end" }, bar)),
+    h(
+      "span",
+      { class: "below row small muted" },
+      disconnected && "Disconnected · ",
+      text,
+      h("span", { class: "end" }, bar),
+    ),
   );
 }
 

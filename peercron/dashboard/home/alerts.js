@@ -1,5 +1,6 @@
 // All open alerts, one by one, with the channels that were notified. Also the silences.
 
+import { repairButton } from "../actions/repairs.js";
 import { endSilence, silence } from "../actions/silence.js";
 import { href, hrefWith, param } from "../lib/address.js";
 import { read } from "../lib/api.js";
@@ -72,11 +73,12 @@ function notified({ told, waiting }) {
 }
 
 /** @param {Api.Alert} alert */
-function actions({ subject, run }) {
+function actions({ subject, run, repair }) {
   /** @param {string} label */
   const look = (label) => ({ class: "small", props: { "aria-label": `${label} ${short(subject)}` } });
   return [
     run && linkButton("Log", href("run", run), look("Log of")),
+    repairButton(repair, { class: "small", of: subject }),
     button({ label: "Silence…", scope: "jobs", onclick: () => silence([subject]), ...look("Silence…") }),
   ];
 }

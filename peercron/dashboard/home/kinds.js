@@ -21,6 +21,7 @@ const OF_JOBS = {
 const OF_OTHERS = {
   node_lost: ["Node", "is offline"],
   lost: ["Node", "is offline"],
+  disconnected: ["Host", "is lost, and its attempts may still run"],
   clock: ["Node", "has a wrong clock"],
   disk: ["Node", "is short of disk space"],
   certificate: ["Node", "needs a new certificate"],
@@ -29,7 +30,7 @@ const OF_OTHERS = {
   no_spare: ["Cluster", "stops if one more member fails"],
   dead_letters: ["Queue", "has dead letters"],
 };
-const BAD = ["failed", "missed", "flow", "unfinished", "node_lost", "lost"];
+const BAD = ["failed", "missed", "flow", "unfinished", "node_lost", "lost", "disconnected"];
 
 /** Return the state whose icon stands for a kind. @param {string} kind */
 export const stateOf = (kind) => (BAD.includes(kind) ? "failed" : "warning");
@@ -37,6 +38,7 @@ export const stateOf = (kind) => (BAD.includes(kind) ? "failed" : "warning");
 /** @param {string} kind @param {string} subject */
 export function pageOf(kind, subject) {
   if (kind === "dead_letters") return href("queue", subject);
+  if (kind === "disconnected") return href("cluster", "", { tab: "hosts", q: subject });
   if (subject.includes("/")) return href("job", subject);
   return href("cluster", "", kind === "workers_lost" ? { tab: "hosts", state: "lost" } : {});
 }

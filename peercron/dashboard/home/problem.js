@@ -1,7 +1,7 @@
 // One problem: its cause, its error line, the jobs that have it, and the repair.
 
-import { retryFlow } from "../actions/flows.js";
-import { cancelRun, runAgain, runAllAgain } from "../actions/runs.js";
+import { pageOfRepair, repairAllButton, repairButton } from "../actions/repairs.js";
+import { cancelRun } from "../actions/runs.js";
 import { silence } from "../actions/silence.js";
 import { href, hrefWith, param } from "../lib/address.js";
 import { h, memo } from "../lib/dom.js";
@@ -18,28 +18,34 @@ import { pageOf, sentence, stateOf } from "./kinds.js";
  * @typedef {(problem: Group) => Promise<Api.AffectedJob[] | undefined>} AllJobs reads the jobs that a problem leaves out
  */
 
-/** Problems that a retry of their run repairs. The run of another problem may be live, or lack an earlier step. */
-const RETRIED = ["failed", "missed"];
 /** @type {Record<string, string>} */
 const ENDINGS = { timed_out: "timed out", lost: "was lost" };
 
 /** @param {Group} problem @param {AllJobs} allJobs */
 export function problemBlock(problem, allJobs) {
-  const { id, kind, last_line, job_count, silenced_until } = problem;
+  const { id, kind, last_line, silenced_until } = problem;
   const silenced = silenced_until && ["silenced until ", time(silenced_until)];
   return h(
     "article",
     { class: "problem", key: id, "data-row": true },
-    stateIcon(stateOf(kind)),
+    stateIcon(problem.recovered ? "warning" : stateOf(kind)),
     h("div", {}, h("h3", {}, title(problem)), h("p", { class: "small muted" }, dotted(...details(problem), silenced))),
-    h("div", { class: "actions" }, job_count > 1 ? groupActions(problem, allJobs) : singleActions(problem)),
+    h("div", { class: "actions" }, listsJobs(problem) ? groupActions(problem, allJobs) : singleActions(problem)),
     last_line && h("code", { class: "error-line" }, last_line),
-    job_count > 1 && affectedJobs(problem),
+    listsJobs(problem) && affectedJobs(problem),
   );
 }
 
+/** The subject of a disconnected attempt is its host, so even one job is listed. @param {Group} problem */
+const listsJobs = ({ kind, job_count }) => job_count > 1 || kind === "disconnected";
+
 /** @param {Group} problem */
-function title({ kind, subject, flow, jobs, job_count }) {
+function title({ kind, subject, flow, jobs, job_count, recovered }) {
+  if (kind === "disconnected") return sentence(kind, subject);
+  if (recovered) {
+    const name = job_count > 1 ? h("b", {}, counted(job_count, "job")) : nameLink(subject);
+    return [name, ` ${job_count > 1 ? "have" : "has"} left work undone`];
+  }
   if (flow) {
     const { namespace, name } = splitKey(subject);
     const step = namespace === splitKey(flow.job).namespace ? name : subject;
@@ -51,10 +57,10 @@ function title({ kind, subject, flow, jobs, job_count }) {
 }
 
 /** Return the parts of the line below the title. @param {Group} problem */
-function details({ kind, since, last, reason, last_line, flow, change, jobs: [job], job_count }) {
+function details({ kind, since, last, reason, last_line, flow, change, jobs: [job], job_count, recovered }) {
   const start = ["Since ", time(since, { day: toMs(since) < new Date(now()).setHours(0, 0, 0, 0) })];
   const changed = change && ["changed ", change.by && ["by ", h("b", {}, change.by), " "], "at ", time(change.at)];
-  const why = (!last_line || job?.outcome !== "failed") && reason;
+  const why = (!last_line || recovered || job?.outcome !== "failed") && reason;
   if (kind === "long" && job?.outcome === "running" && job.started_at) {
     const usual = job.usual_ms !== undefined && `usually ${roughDuration(job.usual_ms)}`;
     return [`Running for ${roughDuration(now() - toMs(job.started_at))}`, usual];
@@ -68,6 +74,7 @@ function details({ kind, since, last, reason, last_line, flow, change, jobs: [jo
       ]
     : [
         job.count > 1 && counted(job.count, "time"),
+        (job.open_slots ?? 0) > 1 && `${counted(job.open_slots ?? 0, "slot")} undone`,
         job.last_success && ["last success ", time(job.last_success, { day: true })],
       ];
   const place = !flow && job.nodes.length > 0 && ` on ${job.nodes.join(", ")}`;
@@ -79,9 +86,6 @@ function runOf({ key, run, outcome, slots }) {
   return { id: run, job: key, state: outcome || undefined, scheduled_for: slots.find((slot) => slot.run === run)?.at };
 }
 
-/** @param {Group} problem @param {Api.AffectedJob} job */
-const canRunAgain = ({ kind }, job) => RETRIED.includes(kind) && Boolean(job.run) && !job.application;
-
 /** @param {Api.AffectedJob} job @param {string} [look] */
 function logLink({ key, run, attempts, outcome }, look) {
   const label = attempts || !outcome ? "Log" : "Run";
@@ -92,37 +96,33 @@ function logLink({ key, run, attempts, outcome }, look) {
 /** @param {Group} problem */
 const changeLink = ({ change }) => change && linkButton("See change", href("job", change.job, { tab: "revisions" }));
 
-/** @param {Api.StoppedFlow} flow */
-const retryButton = ({ id }) =>
-  button({ label: "Retry from step…", scope: "run", icon: "retry", onclick: () => retryFlow(id) });
-
 /** @param {Group} problem @param {() => Promise<string[] | undefined>} subjects */
-function silenceButton({ kind, flow, silenced_until }, subjects) {
+function silenceButton({ kind, flow, silenced_until, recovered }, subjects) {
   async function onclick() {
     const keys = await subjects();
     // The job that begins a flow has an alert of its own.
     if (keys) await silence([...new Set([...keys, ...(flow ? [flow.job] : [])])]);
   }
-  if (silenced_until || kind === "history") return null;
+  if (silenced_until || recovered || kind === "history") return null;
   return button({ label: "Silence…", scope: "jobs", icon: "mute", class: "square", onclick });
 }
 
 /** @param {Group} problem */
 function singleActions(problem) {
-  const { kind, subject, flow, jobs } = problem;
+  const { kind, subject, jobs, repair } = problem;
   const job = jobs.at(0);
   const mute = silenceButton(problem, async () => [subject]);
   if (!job?.run || ["flow_late", "no_success", "stalled"].includes(kind)) {
-    const target = kind === "flow_late" && job?.run ? href("flow", job.run) : pageOf(kind, subject);
-    return [linkButton("Open", target, { props: { "aria-label": `Open ${short(subject)}` } }), mute];
+    const target = repair ? pageOfRepair(repair) : pageOf(kind, subject);
+    const open = linkButton("Open", target, { props: { "aria-label": `Open ${short(subject)}` } });
+    return [open, repairButton(repair), mute];
   }
   const isLive = ["running", "queued"].includes(job.outcome) && !job.application;
   return [
     changeLink(problem),
     logLink(job),
-    flow && retryButton(flow),
-    canRunAgain(problem, job) &&
-      button({ label: "Run again…", scope: "run", icon: "retry", onclick: () => runAgain(runOf(job)) }),
+    repairButton(problem.change?.repair),
+    repairButton(repair),
     isLive && button({ label: "Cancel…", scope: "run", onclick: () => cancelRun(runOf(job)) }),
     mute,
   ];
@@ -130,36 +130,30 @@ function singleActions(problem) {
 
 /** @param {Group} problem @param {AllJobs} allJobs */
 function groupActions(problem, allJobs) {
-  const { flow, jobs, job_count } = problem;
-  const runnable = jobs.filter((job) => canRunAgain(problem, job));
-  async function onclick() {
-    const chosen = (await allJobs(problem))?.filter((job) => canRunAgain(problem, job));
-    if (chosen?.length) await runAllAgain(chosen.map(runOf));
-  }
-  const label =
-    runnable.length === jobs.length
-      ? `Run ${job_count === 2 ? "both" : `all ${numberText(job_count)}`}…`
-      : "Run again…";
+  const keys = async () =>
+    problem.kind === "disconnected" ? [problem.subject] : (await allJobs(problem))?.map(({ key }) => key);
   return [
     changeLink(problem),
-    flow ? retryButton(flow) : runnable.length > 0 && button({ label, scope: "run", icon: "retry", onclick }),
-    silenceButton(problem, async () => (await allJobs(problem))?.map(({ key }) => key)),
+    repairButton(problem.change?.repair),
+    repairAllButton(problem, () => allJobs(problem)),
+    silenceButton(problem, keys),
   ];
 }
 
 /** @param {Group} problem */
 function affectedJobs(problem) {
-  const around = [live.canWrite, live.status?.scopes, new Date(now()).getDate()];
-  const rows = problem.jobs.map((job) => memo(job.key, JSON.stringify([job, around]), () => affectedJob(problem, job)));
+  const isShared = problem.jobs.every(({ repair }) => repair?.command === problem.repair?.command);
+  const shared = isShared ? problem.repair?.command : undefined;
+  const around = [shared, live.canWrite, live.status?.scopes, new Date(now()).getDate()];
+  const rows = problem.jobs.map((job) => memo(job.key, JSON.stringify([job, around]), () => affectedJob(job, shared)));
   const left = problem.job_count - rows.length;
   const link = h("a", { class: "link", href: hrefWith({ open: problem.id }) }, "Show all");
   const more = h("p", { class: "small muted" }, `and ${numberText(left)} more `, param("open") !== problem.id && link);
   return [h("ul", { class: "affected" }, rows), left > 0 && more];
 }
 
-/** @param {Group} problem @param {Api.AffectedJob} job */
-function affectedJob(problem, job) {
-  const look = { class: "quiet small desk-only", props: { "aria-label": `Run again… ${short(job.key)}` } };
+/** @param {Api.AffectedJob} job @param {string | undefined} shared the command of a repair that all jobs have */
+function affectedJob(job, shared) {
   const times = job.count > 1 ? `${counted(job.count, "time")}, last ` : "once, at ";
   return h(
     "li",
@@ -168,7 +162,6 @@ function affectedJob(problem, job) {
     h("span", { class: "desk-only" }, spark(job.slots, 12)),
     h("span", { class: "small muted num desk-only", title: capitalized(job.reason) }, times, time(job.last)),
     logLink(job, "quiet small"),
-    canRunAgain(problem, job) &&
-      button({ label: "Run again…", scope: "run", onclick: () => runAgain(runOf(job)), ...look }),
+    job.repair?.command !== shared && repairButton(job.repair, { class: "quiet small desk-only", of: job.key }),
   );
 }

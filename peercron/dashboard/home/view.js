@@ -7,7 +7,7 @@ import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { counted, numberText } from "../lib/text.js";
 import { DAY, HOUR, MINUTE, now, SECOND } from "../lib/time.js";
-import { health } from "../parts/alarms.js";
+import { health, noteVerdict } from "../parts/alarms.js";
 import { linkButton, segments } from "../parts/buttons.js";
 import { head, page } from "../parts/layout.js";
 import { knownNamespaces } from "../parts/navigation.js";
@@ -29,6 +29,8 @@ const PERIODS = [
 const EVENING_HOUR = 18;
 const PROBLEMS_MAX = 200;
 const ENDED_NAMED = 3;
+/** What happened at the time that an ended problem names. @type {Record<string, string>} */
+const LAST = { failed: "last failed", missed: "last missed", away: "away from" };
 /** A shorter chart needs this many runs, and has this many steps. */
 const [BUSY_RUNS, SHORT_STEPS] = [5, 60];
 
@@ -88,6 +90,7 @@ export function homeView() {
         param("open") && read(problemsPath({ id: param("open") }), signal),
         orProblem(readActivity(signal)),
       ]);
+      noteVerdict(found.verdict);
       const whole = opened ? opened.problems[0] : undefined;
       found.problems = found.problems.map((problem) => (problem.id === whole?.id ? whole : problem));
       return { found, activity };
@@ -99,11 +102,11 @@ export function homeView() {
 /** @param {Data} data */
 function draw({ found, activity }) {
   const { name, from } = period();
-  const { state, word, details } = health();
+  const { state, sentence, details } = health();
   const since = () => ["Since ", time(from, { day: true })];
   const meta = [
     h("span", { class: "desk-only" }, h("span", {}, dotted(since(), countsText(found)))),
-    h("span", { class: "phone-only" }, h("span", {}, dotted(since(), `cluster ${word}`))),
+    h("span", { class: "phone-only" }, h("span", {}, dotted(since(), sentence))),
   ];
   const periods = segments("Period", PERIODS, name, (period) => live.setParams({ period }), "desk-only");
   const chart = chartCard(activity, name === "7d" ? "Last 7 days" : "Last 24 hours", name ? undefined : from);
@@ -122,19 +125,20 @@ function draw({ found, activity }) {
       "footer",
       { class: "foot tall" },
       stateIcon(state, ""),
-      h("span", {}, h("b", {}, `Cluster is ${word}. `), details),
+      h("span", {}, h("b", {}, `${sentence}. `), details),
       h("a", { class: "link end", href: href("cluster") }, "Cluster"),
     ),
   ];
 }
 
 /** Return why not all is well although no problem is open, or "" if all is. @param {Api.Problems} found */
-function reservation({ silenced, history_error }) {
-  const { state, word } = health();
-  if (state !== "ok") return word === "unknown" ? "The state of the cluster is unknown" : `The cluster is ${word}`;
+function reservation({ silenced, recovered, history_error }) {
+  const { isUp, sentence } = health();
+  if (!isUp) return sentence;
   if (live.status?.paused) return "All schedules are paused";
   if (live.viewProblem) return "This page is not up to date";
   if (silenced) return `${counted(silenced, "problem is", "problems are")} silenced`;
+  if (recovered) return "Some work was left undone";
   return history_error && "The history cannot be read";
 }
 
@@ -198,9 +202,16 @@ function ended({ ended: all, ended_count: count, more_ended }) {
     .slice(0, ENDED_NAMED)
     .map(({ kind, subject, run, at, reason }, index) => [
       index > 0 && ", ",
-      h("span", { title: reason }, nameLink(subject, run ? href("run", run) : pageOf(kind, subject)), " at ", time(at)),
+      h(
+        "span",
+        { title: reason },
+        nameLink(subject, run ? href("run", run) : pageOf(kind, subject)),
+        ` (${LAST[kind] ?? kind} `,
+        time(at),
+        ")",
+      ),
     ]);
-  const words = `${more_ended ? "At least " : ""}${counted(count, "problem ended by itself", "problems ended by themselves")}: `;
+  const words = `${more_ended ? "At least " : ""}${counted(count, "problem is", "problems are")} over: `;
   return [
     stateIcon("ok", ""),
     h("span", {}, words, named, count > named.length && ` and ${numberText(count - named.length)} more`),

@@ -2,6 +2,7 @@
 
 import { backfill } from "../actions/backfill.js";
 import { deleteJobs, pauseJobs, resumeJobs, runJob } from "../actions/jobs.js";
+import { repairButton } from "../actions/repairs.js";
 import { endSilence, silence } from "../actions/silence.js";
 import { schedule } from "../jobs/row.js";
 import { go, href } from "../lib/address.js";
@@ -74,8 +75,8 @@ export function notices(job, { summary, alerts }) {
         }),
       ]
     : button({ label: "Silence…", scope: "jobs", class: "small", onclick: () => silence([job.key]) });
-  /** @type {(tone: string, title: import("../lib/dom.js").Child, line: string, run: string) => HTMLElement} */
-  const trouble = (tone, title, line, run) =>
+  /** @type {(tone: string, title: import("../lib/dom.js").Child, line: string, run: string, repair?: Api.RepairView) => HTMLElement} */
+  const trouble = (tone, title, line, run, repair) =>
     h(
       "div",
       { class: `notice trouble ${tone}` },
@@ -83,12 +84,13 @@ export function notices(job, { summary, alerts }) {
       h("b", {}, title),
       h("code", { class: "tone grow" }, line),
       run && linkButton("Log", href("run", run), { class: "small" }),
+      repairButton(repair, { class: "small" }),
       silencing,
     );
-  const problems = open.map(({ problem, count, since, last_line, reason, run }) => {
+  const problems = open.map(({ problem, count, since, last_line, reason, run, repair }) => {
     const what = problem === "failed" ? counted(count, "failure") : capitalized(summary?.condition ?? problem);
     const tone = summary?.condition === "failing" ? "bad" : "warn";
-    return trouble(tone, [what, " since ", time(since)], last_line || reason, run);
+    return trouble(tone, [what, " since ", time(since)], last_line || reason, run, repair);
   });
   // A job can fail before its `notify.after` opens a problem.
   const last = !open.length && summary?.condition === "failing" && job.last;

@@ -1,14 +1,14 @@
 // The revisions of a job: their list, the comparison of two, and the dialog that restores one.
 
+import { restoreRevision } from "../actions/revisions.js";
 import { href, param } from "../lib/address.js";
-import { ifMatch, Problem, part, query, read, write } from "../lib/api.js";
+import { Problem, part, query, read } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
-import { capitalized, counted, names, numberText, short } from "../lib/text.js";
+import { capitalized, counted, numberText } from "../lib/text.js";
 import { button } from "../parts/buttons.js";
-import { ask } from "../parts/dialog.js";
 import { field, select, withValue } from "../parts/fields.js";
-import { card, diff, notice } from "../parts/layout.js";
+import { card, diff } from "../parts/layout.js";
 import { empty, loaded } from "../parts/states.js";
 import { dotted, muted, time } from "../parts/status.js";
 
@@ -38,7 +38,7 @@ function item(job, revision, isBrief) {
     scope: "jobs",
     class: "small",
     props,
-    onclick: () => restore(job, number),
+    onclick: () => restoreRevision(job, number),
   });
   return h(
     "li",
@@ -79,32 +79,4 @@ export function compareCard(list, result) {
   const changes = loaded(result, (found) => [h("b", {}, found.summary), found.diff.length > 0 && diff(found.diff)]);
   const choosers = h("div", { class: "fields" }, chooser("from"), chooser("to"));
   return card({ title: "Compare", class: "compare" }, h("div", { class: "body stack" }, choosers, changes));
-}
-
-/** Show what would change, and restore the revision unless the job has changed since. @param {Api.JobView} job @param {number} number */
-function restore({ key, owner }, number) {
-  const path = `/v1/jobs/${part(key)}:rollback`;
-  /** @type {Api.RolledBack} */
-  let seen;
-  return ask({
-    title: `Restore revision ${number} of ${short(key)}?`,
-    text: "Live runs keep the definition with which they began.",
-    verb: "Restore",
-    command: `job rollback ${names(key)} ${number}`,
-    async preview() {
-      seen = await write(path, { number, dry_run: true }, { tries: 1 });
-      if (!seen.changed) return { content: "The job has this definition already.", refused: true };
-      const notes = seen.notes.map((note) => notice("warn", note));
-      const owned = owner && notice("warn", [h("b", {}, owner), " owns this job. Its next apply undoes this."]);
-      return { content: [diff(seen.diff), notes, owned], verb: `Restore as revision ${seen.revision_number}` };
-    },
-    async submit() {
-      /** @type {Api.RolledBack} */
-      const done = await write(path, { number }, { headers: ifMatch(seen.revision) }).catch((error) => {
-        if (error.status === 412) error.message = "somebody has changed the job meanwhile, so nothing was restored";
-        throw error;
-      });
-      return `Restored revision ${number} of ${short(key)} as revision ${done.revision_number}`;
-    },
-  });
 }

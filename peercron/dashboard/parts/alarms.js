@@ -16,15 +16,33 @@ export const isWell = (member) => WELL.includes(member.state ?? "");
 /** Return the address of this page on another member. @param {Api.MemberView} member */
 export const pageOn = (member) => `${location.protocol}//${member.http}/${location.hash}`;
 
-/**
- * Return the health of the cluster: a state for `badge`, one or two words, and a sentence about members and workers.
- * @returns {{state: string, word: string, details: string}}
- */
+/** Verdict -> a state for `badge`, its words, and a sentence. @type {Record<string, [string, string, string]>} */
+const VERDICTS = {
+  healthy: ["ok", "healthy", "The cluster is healthy"],
+  attention: ["warn", "needs attention", "The cluster needs attention"],
+  degraded: ["warn", "degraded", "The cluster is degraded"],
+  no_leader: ["bad", "without a leader", "The cluster has no leader"],
+  unknown: ["warn", "unknown", "The state of the cluster is unknown"],
+};
+
+/** The last verdict of the node; null: it has given none yet. @type {string | null} */
+let verdict = null;
+
+/** @param {string | undefined} given */
+export function noteVerdict(given) {
+  verdict = given ?? verdict;
+}
+
+/** Return how the cluster is doing. `isUp`: all its hosts are well. `details` is about members and workers. */
 export function health() {
   const { status, problem } = live;
-  if (!status || problem) return { state: "warn", word: "unknown", details: "The node of this page does not answer" };
-  if (!status.leader)
-    return { state: "bad", word: "without a leader", details: "No majority of the members is connected" };
+  /** @param {string} name @param {string} details */
+  function described(name, details) {
+    const [state, word, sentence] = VERDICTS[name] ?? VERDICTS.unknown;
+    return { state, word, sentence, details, isUp: name === "healthy" || name === "attention" };
+  }
+  if (!status || problem) return described("unknown", "The node of this page does not answer");
+  if (!status.leader) return described("no_leader", "No majority of the members is connected");
   const members = status.members.filter(({ state }) => state !== "invited" && state !== "removed");
   const up = `${members.filter(isWell).length} of ${counted(members.length, "member")} ${members.length === 1 ? "is" : "are"} up`;
   const workers = status.workers?.counts;
@@ -32,9 +50,8 @@ export function health() {
     ? ` · ${numberText(workers.online)} of ${counted(workers.total, "worker is", "workers are")} online`
     : "";
   const details = `${up}, ${status.survives || "none"} may fail${online}`;
-  // A few lost workers are normal in a large fleet. The cluster says when they are a problem.
-  const isHealthy = status.healthy && !(workers?.lost && !workers.online);
-  return isHealthy ? { state: "ok", word: "healthy", details } : { state: "warn", word: "degraded", details };
+  // The status is read more often than the verdict.
+  return described(status.healthy ? ((verdict === "no_leader" ? null : verdict) ?? "unknown") : "degraded", details);
 }
 
 export function alarms() {

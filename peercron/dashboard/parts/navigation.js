@@ -7,7 +7,7 @@ import { live } from "../lib/live.js";
 import { Poller } from "../lib/poller.js";
 import { numberText } from "../lib/text.js";
 import { now, readersZone, timeOfDay } from "../lib/time.js";
-import { health } from "./alarms.js";
+import { health, noteVerdict } from "./alarms.js";
 import { openPalette } from "./palette.js";
 import { MINOR_PLACES, PLACES } from "./places.js";
 import { icon } from "./status.js";
@@ -22,6 +22,7 @@ async function loadCounts(signal) {
   const found = await orProblem(read("/v1/overview/navigation", signal)).catch(() => null);
   if (!found || found instanceof Problem) return; // the request for the status reports it
   counts = found;
+  noteVerdict(found.verdict);
   live.redraw();
 }
 live.others.push(new Poller(loadCounts, () => COUNTS_MS));
@@ -31,7 +32,7 @@ export const knownNamespaces = () => counts?.namespaces.map(({ name }) => name) 
 
 /** Return what the tab of the browser shows before the title, if something needs attention. */
 export function titleSign() {
-  if (live.status && health().state !== "ok") return "(!) ";
+  if (live.status && (counts || live.problem || !live.status.leader) && !health().isUp) return "(!) ";
   return counts?.problems ? `(${counts.problems}) ` : "";
 }
 

@@ -55,7 +55,7 @@ function shardsTable(rows) {
     return empty({ icon: "wait", title: param("state") ? "No shard is in this state" : "No shards yet" });
   /** @param {Api.ShardView} shard */
   const outcome = ({ reason, error, attempt }) => [
-    attempt?.disconnected ? ["Disconnected, moves at ", time(attempt.moves_at), " at the earliest"] : reason,
+    attempt?.disconnected ? ["Moves at ", time(attempt.moves_at), " at the earliest"] : reason,
     error && h("code", { class: "bad tone" }, error),
   ];
   return table({
@@ -65,7 +65,7 @@ function shardsTable(rows) {
     key: ({ id }) => id,
     columns: [
       ["Log", ({ id, n, node }) => h("a", { class: "name", href: href("run", id) }, h("span", {}, `#${n} `), node)],
-      ["State", ({ state }) => badge(state)],
+      ["State", ({ state, attempt }) => badge(attempt?.disconnected ? "disconnected" : state)],
       ["Outcome", (shard) => (shard.reason || shard.attempt?.disconnected) && h("div", {}, outcome(shard))],
       ["Took", ({ attempt }) => took(attempt?.started_at, attempt?.finished_at), "num"],
     ],

@@ -1,6 +1,7 @@
 // The view of one run: its log, or its shards, beside its details.
 
 import { retryFlow } from "../actions/flows.js";
+import { repairButton } from "../actions/repairs.js";
 import { cancelRun, runAgain } from "../actions/runs.js";
 import { silence } from "../actions/silence.js";
 import { go, href } from "../lib/address.js";
@@ -49,7 +50,7 @@ export function runView(id) {
         h("section", { class: "pane", "aria-label": data.run.shards ? "Shards" : "Log" }, mainPane(data, log)),
         h("aside", { class: "pane desk-only", "aria-label": "Details", tabindex: 0 }, details(data)),
       ),
-      h("div", { class: "dock phone-only", key: "dock" }, silenceButton(data), repairButton(data)),
+      h("div", { class: "dock phone-only", key: "dock" }, silenceButton(data), mainButton(data)),
       footer(data, log),
     ],
   };
@@ -69,11 +70,11 @@ function header(data, log) {
     crumbs: [["Runs", href("runs")], [time(run.scheduled_for, { day: true, capital: true })]],
     title: job ? h("a", { href: href("job", run.job) }, nameText(run.job)) : nameText(run.job),
     beside: [
-      badge(run.state, isCancelling ? "Cancelling" : undefined),
+      isCancelling ? badge(run.state, "Cancelling") : badge(disconnected(data).length ? "disconnected" : run.state),
       h("span", { class: "muted desk-only" }, remark),
     ],
     actions: [
-      h("div", { class: "actions desk-only" }, silenceButton(data), flowLink, repairButton(data)),
+      h("div", { class: "actions desk-only" }, silenceButton(data), flowLink, mainButton(data)),
       phoneMenu(data, log),
     ],
   });
@@ -88,8 +89,14 @@ function silenceButton({ run, job }) {
   return isWanted && button({ label: "Silence…", scope: "jobs", onclick: () => silence([run.job]), icon: "mute" });
 }
 
+/** Return the disconnected attempts of the run and of its listed shards. @param {RunData} data */
+function disconnected({ run, shards }) {
+  const ofShards = shards && "shards" in shards ? shards.shards.map(({ attempt }) => attempt) : [];
+  return [run.attempts.at(-1), ...ofShards].flatMap((attempt) => (attempt?.disconnected ? [attempt] : []));
+}
+
 /** @param {RunData} data */
-function repairButton({ run, job, flow }) {
+function mainButton({ run, job, flow }) {
   if (job?.application) return null; // its scheduler starts and stops its runs
   if (!run.finished_at) {
     return button({
@@ -102,9 +109,10 @@ function repairButton({ run, job, flow }) {
   if (!job) return null;
   if (run.parent) return linkButton("All shards", href("run", run.parent));
   const look = { icon: "retry", class: lookOf(run.state).tone === "bad" ? "primary" : "" };
-  return flow
-    ? button({ label: "Retry from step…", scope: "run", onclick: () => retryFlow(flow.id, run.job), ...look })
-    : button({ label: "Run again…", scope: "run", onclick: () => runAgain(run), ...look });
+  if (flow)
+    return button({ label: "Retry from step…", scope: "run", onclick: () => retryFlow(flow.id, run.job), ...look });
+  if (run.repair || run.queue) return repairButton(run.repair, look); // a queue delivers its items again by itself
+  return button({ label: "Run again…", scope: "run", onclick: () => runAgain(run), ...look });
 }
 
 /** On a phone, one menu stands for the pane of details and for the buttons of the log. */
@@ -142,20 +150,29 @@ function phoneMenu(/** @type {RunData} */ data, /** @type {Log} */ log) {
 function mainPane(data, log) {
   const { run, attempt } = data;
   const { not_before, finished_at, reason, state } = run;
-  const last = run.attempts.at(-1);
+  const [away] = disconnected(data);
   const remark = dotted(
     reason !== attempt?.reason && capitalized(reason),
     !finished_at && not_before && toMs(not_before) > now() && ["Not before ", time(not_before)],
-    last?.disconnected && ["It moves at ", time(last.moves_at), " at the earliest"],
+    away && [
+      `${away.node} does not answer, and the attempt may still run there. It moves at `,
+      time(away.moves_at),
+      " at the earliest",
+    ],
   );
   if (!run.shards && !hasLog(run)) {
     const title = finished_at ? "This slot got no run" : "This run has not started";
     const step = data.job && linkButton("Open the job", href("job", run.job));
     return empty({ icon: lookOf(state).shape, title, text: remark }, step);
   }
-  const tone = last?.disconnected ? "warn" : lookOf(state).tone;
+  const tone = away ? "warn" : lookOf(state).tone;
   return [
-    remark.length > 0 && h("div", { class: "remark", key: "remark" }, notice(tone, remark)),
+    remark.length > 0 &&
+      h(
+        "div",
+        { class: "remark", key: "remark" },
+        notice(tone, remark, repairButton(away?.repair, { class: "small" })),
+      ),
     run.shard_summary ? shardsPane(data, run.shard_summary) : log.draw(),
   ];
 }
