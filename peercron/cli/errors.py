@@ -100,7 +100,7 @@ def print_error(error: PeercronError, options: Options) -> None:
         body = {"code": error.code, "detail": error.message, "retryable": error.retryable, "errors": errors}
         click.echo(json.dumps(body), err=True)
         return
-    for line in error.message.splitlines():
+    for line in options.zone.sentences(error.message).splitlines():
         print_line(f"peercron: {line}", err=True)
     if advice := _advice(error, options):
         click.echo(fitted(f"  {advice}", options, err=True, indent=2), err=True)

@@ -28,7 +28,7 @@ R = TypeVar("R", bound=Mapping[str, object])
 #: Text beside a label is never wrapped to fewer cells.
 WRAPPED_WIDTH_MIN: Final = 24
 #: A cell with an instant of `format_instant`. One word may come before it, such as an outcome.
-_INSTANT_CELL: Final = re.compile(r"(?:\w+ )?(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:Z|[+-]\d\d:\d\d))")
+_INSTANT_CELL: Final = re.compile(r"(?:\w+ )?(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{3})?(?:Z|[+-]\d\d:\d\d))")
 
 
 def terminal_width(options: Options, *, err: bool = False) -> int:
@@ -202,8 +202,10 @@ def _with_zone(options: Options, column: Column[R], cells: Sequence[str]) -> Col
     instant = next((found[1] for found in map(_INSTANT_CELL.fullmatch, cells) if found), None)
     if column.below or instant is None or options.zone.name == "UTC":
         return column
-    with suppress(ValueError):  # a user's text may look like an instant
-        if options.zone.word(instant) == instant:
+    from datetime import datetime
+
+    with suppress(ValueError):  # a user's text may look like an instant, but in another zone
+        if options.zone.local(instant).utcoffset() == datetime.fromisoformat(instant).utcoffset():
             return replace(column, title=f"{column.title} ({options.zone.name})")
     return column
 
@@ -344,6 +346,13 @@ def format_instant(instant: str | None, options: Options) -> str:
 def instant_in_words(instant: str | None, options: Options) -> str:
     """Format an instant for a sentence or a record: like `format_instant`, but with the name of the time zone."""
     return format_instant(instant, options) if instant is None or uses_colors(options) else options.zone.phrase(instant)
+
+
+def in_zone(text: str | None) -> str:
+    """Return a reason or a message of a node, with its instants in the time zone of the running command."""
+    context = click.get_current_context(silent=True)
+    options = context.find_object(Options) if context is not None else None
+    return (options or Options()).zone.sentences(text) if text else ""
 
 
 def with_full_names(key: str, rows: Sequence[R]) -> list[R]:

@@ -39,6 +39,12 @@ def signal_handlers() -> Iterator[None]:
         signal.signal(number, handler)
 
 
+@pytest.fixture(autouse=True)
+def host_in_utc(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Commands print the local time of their host, which must not decide what a test sees."""
+    monkeypatch.setenv("TZ", "UTC")
+
+
 @dataclass
 class Shell:
     """Runs peercron commands. PEERCRON_ADDR has the address of the node."""

@@ -148,7 +148,7 @@ def _print_header(options: Options, file: Path, header: Header) -> None:
         ("file", f"{file}  {format_size(size)}"),
         ("checksum", "ok"),
         ("cluster", header.cluster),
-        ("taken", f"{row['created_at']}  by peercron {header.version}"),
+        ("taken", f"{options.zone.sentences(row['created_at'])}  by peercron {header.version}"),
         ("index", f"{header.index}  generation {header.generation}, term {header.term}"),
         *((name, str(row[name])) for name in ("jobs", "runs", "ledger", "keys", "members")),
     ]

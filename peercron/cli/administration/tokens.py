@@ -198,7 +198,7 @@ def _written_to(out: str | None, secret: str) -> Iterator[None]:
 
 
 def _explain(row: TokenView, *, is_first: bool) -> None:
-    until = f" until {row['expires_at']}" if row["expires_at"] else ""
+    until = f" until {options_of().zone.phrase(row['expires_at'])}" if row["expires_at"] else ""
     print_line(
         f"token {row['name']}: {', '.join(row['scopes'])}{_group(row)}{until}; it cannot be shown again", err=True
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from peercron.cli.future_instants import until_option
+from peercron.cli.instant_options import until_option
 from peercron.cli.options import common, duration, options_of
 from peercron.cli.output import print_message, print_record
 
@@ -23,7 +23,7 @@ def pause(for_: float | None, until: str | None) -> None:
     options = options_of()
     status = options.call(api.PAUSE, api.ClusterPauseBody(for_, until))
     print_record(options, status, (), name="cluster")
-    end = status.get("paused_until", "`peercron resume`")
+    end = options.zone.phrase(until) if (until := status.get("paused_until")) else "`peercron resume`"
     print_message(options, f"the cluster is paused: all slots are skipped until {end}")
 
 

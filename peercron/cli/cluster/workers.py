@@ -188,7 +188,7 @@ def show(name: str) -> None:
         ("id", row["id"]),
         ("group", row["group"]),
         ("state", _state(row)),
-        ("since", row["since"]),
+        ("since", options.zone.sentences(row["since"])),
         ("ephemeral", "yes" * row["ephemeral"]),
         ("running", f"{running_text(row)} of at most {row['runs_max']}"),
         ("dc", row["dc"]),

@@ -11,6 +11,7 @@ from peercron.cli.options import common, duration, options_of
 from peercron.cli.output import (
     Column,
     format_instant,
+    instant_in_words,
     print_pages,
     print_record,
     print_result,
@@ -75,7 +76,7 @@ def show(name: str) -> None:
         ("lock", f"{row['namespace']}/{row['name']}"),
         ("kind", _kind(row) if row["kind"] else "free"),
         *((f"holder {n}", _holder(holder)) for n, holder in enumerate(row["holders"], 1)),
-        *((f"lost {n}", f"{_holder(each)}, free {format_instant(each['free_at'], options)}") for n, each in lost),
+        *((f"lost {n}", f"{_holder(each)}, free {instant_in_words(each['free_at'], options)}") for n, each in lost),
         *((f"waits {n}", f"{_owner(each)}since {_since(each)}") for n, each in waiting),
         ("waiting", f"{row['waiting']} in all" if row["waiting"] > len(row["line"]) else ""),
     ]
@@ -99,7 +100,7 @@ def _holders(row: LockView) -> str:
 
 
 def _since(row: Holder | Waiter) -> str:
-    return format_instant(row["since"], options_of())
+    return instant_in_words(row["since"], options_of())
 
 
 def _holder(row: Holder) -> str:

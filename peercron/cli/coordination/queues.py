@@ -14,6 +14,7 @@ from peercron.cli.options import common, confirm, duration, options_of, yes_opti
 from peercron.cli.output import (
     Column,
     format_instant,
+    in_zone,
     print_line,
     print_message,
     print_pages,
@@ -221,7 +222,7 @@ _PEEK_COLUMNS: tuple[Column[PeekedItem], ...] = (
     Column("STATE", lambda row: row["state"]),
     *_ITEM_COLUMNS[1:-1],
     Column("PUT", lambda row: format_instant(row["put_at"], options_of()), priority=3),
-    Column("REASON", lambda row: row["reason"] or "–", wide=True),
+    Column("REASON", lambda row: in_zone(row["reason"]) or "–", wide=True),
     *_ITEM_COLUMNS[-1:],
 )
 

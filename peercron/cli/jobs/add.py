@@ -9,9 +9,9 @@ import click
 
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import Conflict
-from peercron.cli.future_instants import from_now
+from peercron.cli.instant_options import Time
 from peercron.cli.options import Options, common, name_and_value, options_of
-from peercron.cli.output import format_instant, print_message, print_record
+from peercron.cli.output import in_zone, instant_in_words, print_message, print_record
 from peercron.cli.route_paths import job_path
 from peercron.errors import Refused
 
@@ -52,10 +52,14 @@ A job has more settings than these options. Write them into a jobs.toml, and use
 )
 @click.option("--every", metavar="DURATION", help="Run at this interval, like 30s or 1h30m.")
 @click.option(
-    "--at", metavar="INSTANT", help="Run once: at a time like 2026-12-01T10:00:00Z, after a time like 10m, or now."
+    "--at",
+    type=Time(is_future=True),
+    help="Run once: at a local time like 18:00 or '2026-12-01 10:00', after a time like 10m, or now.",
 )
-@click.option("--not-before", metavar="DATE", help="First day or instant of --schedule or --every, like 2026-12-01.")
-@click.option("--not-after", metavar="DATE", help="Last day or instant of --schedule or --every.")
+@click.option(
+    "--not-before", type=Time(is_future=True), help="First day or instant of --schedule or --every, like 2026-12-01."
+)
+@click.option("--not-after", type=Time(is_future=True), help="Last day or instant of --schedule or --every.")
 @click.option("--after", metavar="NAME[,NAME…]", help="Run when these jobs have ended; see --require.")
 @click.option(
     "--require",
@@ -73,7 +77,7 @@ A job has more settings than these options. Write them into a jobs.toml, and use
     "--tz",
     "timezone",
     metavar="ZONE",
-    help="Time zone of --schedule and --every, and of an --at without an offset.  [default: UTC]",
+    help="Time zone of the schedule, and of local times.  [default: UTC; for --at, that of this machine]",
 )
 @click.option("--shell", metavar="TEXT", help="Run this line with /bin/sh, instead of CMD.")
 @click.option("--http-url", metavar="URL", help="Call this URL, instead of CMD.")
@@ -179,7 +183,7 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     the job runs only when `job run` starts it.
     """
     options = options_of()
-    definition = _definition(name, words, given)
+    definition = _definition(name, words, given | _instants(options, given))
     method, path = ("PUT", job_path(name)) if replace else ("POST", "/v1/jobs")
     try:
         answer = options.connection().request(method, path, definition)
@@ -195,9 +199,9 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     print_message(options, f'job "{row["name"]}" saved ({version})')
     slots: Slots = options.get(job_path(row["key"], "/next"), n=SLOTS_SEARCHED)
     if "in_words" in row:
-        print_message(options, f"runs {row['in_words']}")
+        print_message(options, f"runs {in_zone(row['in_words'])}")
     for note in row.get("notes", ()):
-        print_message(options, f"note: {note}")
+        print_message(options, f"note: {in_zone(note)}")
     # In mode slice with on_absent = "skip", only the nodes' own clocks start runs. So `job run` is not possible.
     by_hand = row.get("mode") != "slice" or row.get("on_absent", "skip") != "skip"
     try_it, turns = (
@@ -215,12 +219,24 @@ def _next_run(slots: Sequence[Slot], options: Options) -> str:
     """Return when the job runs next, or why none of its next slots will run. Returns "" if it has no slots."""
     first = next((slot["scheduled_for"] for slot in slots if "left_out" not in slot), None)
     if first is not None:
-        return f"next run {format_instant(first, options)}.   "
+        return f"next run {instant_in_words(first, options)}.   "
     if len(slots) == 1:
-        return f"the next slot will not run: {slots[0]['left_out']}.   "
+        return f"the next slot will not run: {in_zone(slots[0]['left_out'])}.   "
     if slots:
-        return f"none of the next {len(slots)} slots will run; reason for the first: {slots[0]['left_out']}.   "
+        return (
+            f"none of the next {len(slots)} slots will run; reason for the first: {in_zone(slots[0]['left_out'])}.   "
+        )
     return ""
+
+
+def _instants(options: Options, given: dict[str, Any]) -> dict[str, str]:
+    """Choose the time zone of the command, and return the instants of its options."""
+    from peercron.core.schedule.zones import zone_in_any_case
+
+    if given["timezone"] or not given["at"]:
+        options.use_zone(zone_in_any_case(given["timezone"] or "UTC"))
+    firsts = {key: given[key].first(options.zone) for key in ("at", "not_before") if given[key]}
+    return firsts | ({"not_after": given["not_after"].last(options.zone)} if given["not_after"] else {})
 
 
 def _definition(name: str, words: tuple[str, ...], given: dict[str, Any]) -> dict[str, Any]:
@@ -238,7 +254,6 @@ def _definition(name: str, words: tuple[str, ...], given: dict[str, Any]) -> dic
     given["schedule"] = "; ".join(given["schedule"])
     table |= {key: list(value) if isinstance(value, tuple) else value for key, value in _given(given).items()}
     table |= {"after": [each.strip() for each in given["after"].split(",")]} if given["after"] else {}
-    table |= {"at": from_now(given["at"]) or _with_seconds(given["at"])} if given["at"] else {}
     table |= {"command": list(words)} if words else {}
     table |= {"http": {"url": url}} if url else {}
     return table | ({"env": env} if env else {})
@@ -247,13 +262,3 @@ def _definition(name: str, words: tuple[str, ...], given: dict[str, Any]) -> dic
 def _given(table: dict[str, Any]) -> dict[str, Any]:
     """Return the part of the table that the user has given. The value 0 counts as given."""
     return {key: value for key, value in table.items() if value or (value == 0 and value is not False)}
-
-
-def _with_seconds(text: str) -> str:
-    """Add the seconds to an instant like 2026-12-01T10:00Z: RFC 3339 requires them. Other texts stay unchanged."""
-    from peercron.units import format_instant, parse_instant_ms
-
-    try:
-        return format_instant(parse_instant_ms(text))
-    except ValueError:
-        return text

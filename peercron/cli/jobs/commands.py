@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from peercron.cli.administration.completion import named
-from peercron.cli.future_instants import until_option
+from peercron.cli.instant_options import GivenTime, Time, instant_text, now, until_option
 from peercron.cli.jobs.add import add
 from peercron.cli.jobs.edit import edit
 from peercron.cli.jobs.explain_and_simulate import explain, simulate
+from peercron.cli.jobs.job_zones import use_zone_of_job, zone_of
 from peercron.cli.jobs.jobs_toml import apply, export, plan
 from peercron.cli.jobs.revisions import move, revisions, rollback
 from peercron.cli.jobs.runs import print_new_run, run_columns
@@ -26,6 +27,8 @@ from peercron.cli.options import Options, common, confirm, duration, name_and_va
 from peercron.cli.output import (
     Column,
     format_instant,
+    in_zone,
+    instant_in_words,
     print_message,
     print_pages,
     print_record,
@@ -64,6 +67,8 @@ ORDERS: Final[Mapping[str, Callable[[JobView], str]]] = {
     "next": lambda row: row["next"] or "~",
     "last": lambda row: row["last"]["decided_at"] if row["last"] else "~",
 }
+#: Fields of a job that can have instants, besides those whose names end in `_at`.
+_WITH_INSTANTS: Final = frozenset({"at", "anchor", "not_before", "not_after", "paused_until", "in_words"})
 
 
 @click.group()
@@ -92,7 +97,7 @@ def list_jobs(state: str | None, sort: str | None, **filters: str | None) -> Non
     columns: tuple[Column[JobView], ...] = (
         Column("NAME", lambda row: str(row["name"] if row["namespace"] == "default" else row["key"])),
         Column("KIND", _kind, priority=4),
-        Column("SCHEDULE", trigger_text),
+        Column("SCHEDULE", lambda row: _schedule(row, options)),
         Column("NEXT", lambda row: _next(row, options), priority=1, min_words=2),
         Column("LAST", lambda row: _last(row, options), min_words=1),
         Column(
@@ -142,9 +147,8 @@ def trigger_text(row: JobView) -> str:
     return next(triggers, "webhook" if row.get("webhook") else "–")
 
 
-def zone_of(row: JobView) -> str:
-    """Return the time zone of a job's schedule, from its JSON."""
-    return str(row.get("timezone", "UTC"))
+def _schedule(row: JobView, options: Options) -> str:
+    return f"at {options.zone.word(at)}" if (at := row.get("at")) else trigger_text(row)
 
 
 def _next(row: JobView, options: Options) -> str:
@@ -167,15 +171,23 @@ def show(name: str) -> None:
     row: JobView = options.get(job_path(name))
     options.use_zone(zone_of(row))
     hidden = ("last", "next", "name", "namespace", "key")
-    lines = [("job", row["key"]), *((key, _value_text(value)) for key, value in row.items() if key not in hidden)]
+    lines = [("job", row["key"]), *((key, _field_text(key, value)) for key, value in row.items() if key not in hidden)]
     if "references" in (http := row.get("http", {})):
         lines = [(key, _value_text(_with_references(http)) if key == "http" else text) for key, text in lines]
     if options.for_people and row.get("checks"):
         checks: HealthList = options.get("/v1/health", job=row["key"])
         health = summary_by_node(checks["health"], of_one_job=True)
         lines += [(f"health of {node}", summary) for node, summary in health.items()]
-    lines += [("next", format_instant(row["next"], options)), ("last", _last(row, options))]
-    print_record(options, row, lines)
+    last = row.get("last")
+    outcome = f"{last['outcome']} {instant_in_words(last['decided_at'], options)}" if last else "–"
+    print_record(options, row, [*lines, ("next", instant_in_words(row["next"], options)), ("last", outcome)])
+
+
+def _field_text(key: str, value: object) -> str:
+    """Format a field of a job. The user's own texts, such as the command, stay as they are."""
+    if isinstance(value, str) and (key.endswith("_at") or key in _WITH_INSTANTS):
+        return in_zone(value)
+    return _value_text(value)
 
 
 def _with_references(http: dict[str, Any]) -> dict[str, Any]:
@@ -209,6 +221,7 @@ def next_slots(name: str | None, count: int) -> None:
         return
     answer: Slots = options.get(job_path(name, "/next"), n=count)
     slots = answer["next"]
+    options.use_zone(answer["timezone"])
     columns: list[Column[Slot]] = [
         Column("LOCAL", lambda row: f"{row['local']}  {answer['timezone']}"),
         Column("WHEN", lambda row: format_instant(row["scheduled_for"], options)),
@@ -219,7 +232,7 @@ def next_slots(name: str | None, count: int) -> None:
         columns.append(Column("MOVED FROM", lambda row: ", ".join(row.get("moved_from", ())), below=True))
     if any("left_out" in row for row in slots):
         columns.append(
-            Column("", lambda row: f"will not run: {row['left_out']}" if "left_out" in row else "", below=True)
+            Column("", lambda row: f"will not run: {in_zone(row['left_out'])}" if "left_out" in row else "", below=True)
         )
     print_rows(options, slots, columns, name="scheduled_for")
     if answer["paused"]:
@@ -301,10 +314,10 @@ def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]
     "--from",
     "from_",
     required=True,
-    metavar="INSTANT",
-    help="Start of the range (included), like 2026-12-01T00:00:00Z.",
+    type=Time(),
+    help="Start of the range (included), in the job's time zone: a day like 2026-12-01, or '2026-12-01 06:00'.",
 )
-@click.option("--to", required=True, metavar="INSTANT", help="End of the range (included).")
+@click.option("--to", required=True, type=Time(), help="End of the range (included). A date includes that whole day.")
 @click.option("--dry-run", is_flag=True, help="Only show which slots would be run.")
 @click.option("--force", is_flag=True, help="Also run slots that have succeeded.")
 @click.option(
@@ -315,7 +328,7 @@ def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]
     help="If each run of the job starts a flow (see `peercron flow`), run at most N flows at a time.  [default: 1]",
 )
 @common()
-def backfill(name: str, from_: str, to: str, dry_run: bool, force: bool, at_once: int) -> None:
+def backfill(name: str, from_: GivenTime, to: GivenTime, dry_run: bool, force: bool, at_once: int) -> None:
     """Run past slots that have not succeeded.
 
     --from and --to select the slots, at most 100. Jobs that depend on this job also run for each slot. A slot has
@@ -324,16 +337,21 @@ def backfill(name: str, from_: str, to: str, dry_run: bool, force: bool, at_once
     from peercron.formats.api import jobs as api
 
     options = options_of()
-    body = api.BackfillBody(from_=from_, to=to, dry_run=dry_run, force=force, at_once=at_once)
+    node_now = use_zone_of_job(options, name)
+    start, end = from_.first(options.zone), to.period(options.zone)
+    # A node refuses a range that ends in its future. But today has not ended yet, and our clock may be ahead.
+    last = min(end.last, node_now) if end.first <= now() else end.last
+    body = api.BackfillBody(from_=start, to=instant_text(last), dry_run=dry_run, force=force, at_once=at_once)
     row = options.call(api.BACKFILL, body, job_parameters(name))
     if not options.for_people:
         print_record(options, row, (), name="job")
         return
     for slot in row["slots"]:
-        click.echo(slot)
+        click.echo(options.zone.word(slot, "milliseconds"))
     result = "would be run" if dry_run else "will be run"
     left_out = f"; {len(row['left_out'])} left out (already succeeded or still active)" if row["left_out"] else ""
-    print_message(options, f"{counted(len(row['slots']), 'slot')} {result}{left_out}")
+    zone = f" in {options.zone.name}" if row["slots"] and options.zone.name != "UTC" else ""
+    print_message(options, f"{counted(len(row['slots']), 'slot')}{zone} {result}{left_out}")
 
 
 @job.command()
@@ -365,7 +383,7 @@ def _change_each(names: tuple[str, ...], endpoint: Endpoint[In, JobView], body: 
     with printed_rows(options) as rows:
         for name in names:
             rows.append(row := options.call(endpoint, body, job_parameters(name)))
-            end = f" until {until}" if (until := row.get("paused_until")) else ""
+            end = f" until {options.zone.phrase(until)}" if (until := row.get("paused_until")) else ""
             print_message(options, f'job "{name}" {result}{end}')
 
 
@@ -437,9 +455,9 @@ def slices(name: str) -> None:
         return
     lines = [
         ("node", answer["node"]),
-        ("next", format_instant(row["next"], options)),
-        ("running", ", ".join(format_instant(each["scheduled_for"], options) for each in row["running"])),
-        ("starts nothing", answer["doubt"] or ""),
+        ("next", instant_in_words(row["next"], options)),
+        ("running", ", ".join(instant_in_words(each["scheduled_for"], options) for each in row["running"])),
+        ("starts nothing", in_zone(answer["doubt"])),
         ("unreported", str(len(row["untold"]))),
     ]
     print_record(options, row, lines)
@@ -447,7 +465,7 @@ def slices(name: str) -> None:
         Column("SLOT", lambda each: format_instant(each["scheduled_for"], options)),
         Column("OUTCOME", lambda each: each["outcome"]),
         Column("EXIT", lambda each: "–" if each["exit_code"] is None else str(each["exit_code"]), priority=1),
-        Column("REASON", lambda each: each["reason"] or "–", below=True),
+        Column("REASON", lambda each: in_zone(each["reason"]) or "–", below=True),
     )
     if row["untold"]:
         print_message(options, "")

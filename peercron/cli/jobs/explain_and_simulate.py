@@ -10,12 +10,14 @@ import click
 
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import FAILED, OK
+from peercron.cli.instant_options import GivenTime, Time
+from peercron.cli.jobs.job_zones import use_zone_of_job
 from peercron.cli.jobs.jobs_toml import located_problems
 from peercron.cli.options import Options, common, duration, name_and_value, options_of
-from peercron.cli.output import Column, Row, print_line, print_message, print_record, print_rows, short_name
+from peercron.cli.output import Column, Row, in_zone, print_line, print_message, print_record, print_rows, short_name
 from peercron.cli.route_paths import job_path
 from peercron.errors import ConfigError, PeercronError, Problem
-from peercron.units import counted
+from peercron.units import counted, instant_ms
 from peercron.views.name_lists import first_names
 
 if TYPE_CHECKING:
@@ -34,11 +36,11 @@ DEFAULT_NODES = ("a", "b", "c")
 @named("name")
 @click.option(
     "--at",
-    metavar="TIME",
+    type=Time(),
     help="Explain a past slot: a time like 02:00 in the job's time zone, a date with a time, or how long ago, like 8h.",
 )
 @common()
-def explain(name: str, at: str | None) -> None:
+def explain(name: str, at: GivenTime | None) -> None:
     """Explain why a job is running or not, and what it waits for.
 
     With --at, explain a past time instead: whether the job had a slot then, how that slot ended, what happened in the
@@ -48,23 +50,24 @@ def explain(name: str, at: str | None) -> None:
     if at is not None:
         from peercron.cli.monitoring.history.explain_slot import print_slot
 
-        print_slot(options, name, at)
+        print_slot(options, name, at.text)
         return
     row: Explanation = options.get(job_path(name, "/explain"))
     if not options.for_people:
         print_record(options, row, (), name="job")
         return
+    use_zone_of_job(options, name)
     for sentence in row["why"]:
-        print_line(sentence)
+        print_line(in_zone(sentence))
     if "workers" in row:
         for group in row["workers"]:
-            print_line(f"  {group['count']:>4}  {group['reason'] or 'may run it'}")
+            print_line(f"  {group['count']:>4}  {in_zone(group['reason']) or 'may run it'}")
             print_line(f"          {first_names(group['nodes'], group['count'])}")
         return
     # List the nodes only if one of them may run the job. Otherwise the sentences in `why` already name each node.
     if any(node["may_run"] for node in row["nodes"]):
         for node in row["nodes"]:
-            print_line(f"  {node['node']}: {node['why'] or 'may run it'}")
+            print_line(f"  {node['node']}: {in_zone(node['why']) or 'may run it'}")
 
 
 @click.command(
@@ -92,7 +95,12 @@ def explain(name: str, at: str | None) -> None:
     metavar="NAME=FILE",
     help="Define calendar NAME with the rules in a file (see `calendar set`). Not with --cluster. Repeatable.",
 )
-@click.option("--from", "from_", metavar="INSTANT", help="Start of the simulation.  [default: now]")
+@click.option(
+    "--from",
+    "from_",
+    type=Time(is_future=True),
+    help="Start of the simulation, like 2026-12-01 or '2026-12-01 18:00'.  [default: now]",
+)
 @duration("--lasting", default="1s", help="Assumed duration of runs whose job has never succeeded.  [default: 1s]")
 @common()
 def simulate(
@@ -102,7 +110,7 @@ def simulate(
     without: tuple[str, ...],
     nodes: tuple[str, ...],
     calendars: tuple[str, ...],
-    from_: str | None,
+    from_: GivenTime | None,
     lasting: float,
 ) -> int:
     """Show what would run when and where. Runs nothing.
@@ -118,7 +126,7 @@ def simulate(
             "--node and --calendar need a FILE: --cluster uses the nodes and calendars of the cluster"
         )
     options = options_of()
-    from_ms = _start_ms(from_) if from_ else _now_ms()
+    from_ms = instant_ms(from_.period(options.zone).first) if from_ else _now_ms()
     state = _state_of_cluster(options) if cluster else _state_of_file(file or "", nodes, calendars, from_ms)
     for node in without:
         if not schedule_simulator.take_offline(state, node):
@@ -136,15 +144,6 @@ def simulate(
         print_line(f"peercron: only the first {LINES_MAX} lines are shown; show fewer days with --days", err=True)
         return FAILED
     return OK
-
-
-def _start_ms(text: str) -> int:
-    from peercron.units import parse_instant_ms
-
-    try:
-        return parse_instant_ms(text)
-    except ValueError as error:
-        raise ConfigError([Problem("--from", str(error))]) from None
 
 
 def _now_ms() -> int:
@@ -214,12 +213,12 @@ def _print_simulation(options: Options, happenings: list[Any]) -> None:
         for row in happenings
     ]  # fmt: skip
     columns: tuple[Column[Row], ...] = (
-        Column("AT", lambda row: str(row["at"])),
+        Column("AT", lambda row: options.zone.word(row["at"], "milliseconds")),
         Column("JOB", lambda row: short_name(row["job"])),
         Column("WHAT", lambda row: str(row["what"])),
         Column("NODE", lambda row: row["node"] or "–", priority=1),
-        Column("SLOT", lambda row: str(row["scheduled_for"]), wide=True),
-        Column("REASON", lambda row: row["reason"] or "–", below=True),
+        Column("SLOT", lambda row: options.zone.word(row["scheduled_for"], "milliseconds"), wide=True),
+        Column("REASON", lambda row: in_zone(row["reason"]) or "–", below=True),
     )
     print_rows(options, rows, columns, name="job")
     starts = Counter(row.node for row in happenings if row.node)

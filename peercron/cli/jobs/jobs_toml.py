@@ -131,18 +131,18 @@ def print_changes(options: Options, changes: Sequence[Change]) -> None:
             for key, (before, after) in fields:
                 print_line(without_passwords(f"    {key}: {_value_text(before)} → {_value_text(after)}"))
             if not fields or _SCHEDULE_KEYS & change["fields"].keys():
-                _print_schedule(change)
+                _print_schedule(options, change)
             for note in change.get("notes", ()):
-                print_line(f"    note: {note}")
+                print_line(f"    note: {options.zone.sentences(note)}")
 
 
-def _print_schedule(change: Change) -> None:
-    if "in_words" in change:
-        runs = change.get("next", ())
-        # Leave out the UTC offset: `in_words` names the time zone if it matters. Leave out the seconds if all are zero.
-        length = len("2026-12-24T18:00" if all(run[16:19] == ":00" for run in runs) else "2026-12-24T18:00:00")
-        following = ", ".join(run[:length].replace("T", " ") for run in runs)
-        print_line(f"    runs {change['in_words']}{'; next: ' + following if runs else ''}")
+def _print_schedule(options: Options, change: Change) -> None:
+    if "in_words" not in change:
+        return
+    runs = [options.zone.local(run) for run in change.get("next", ())]
+    form = "%Y-%m-%d %H:%M:%S" if any(run.second for run in runs) else "%Y-%m-%d %H:%M"
+    following = f"; next: {', '.join(run.strftime(form) for run in runs)} {options.zone.name}" if runs else ""
+    print_line(f"    runs {options.zone.sentences(change['in_words'])}{following}")
 
 
 def _value_text(value: object) -> str:

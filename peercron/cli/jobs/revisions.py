@@ -110,7 +110,7 @@ def rollback(name: str, number: int | None, dry_run: bool, yes: bool) -> None:
     row: RolledBack = options.call(api.ROLL_BACK, api.RollbackBody(number, dry_run=True), path)
     _print_diff(options, row["diff"])
     for note in row["notes"]:
-        print_message(options, f"note: {note}")
+        print_message(options, f"note: {options.zone.sentences(note)}")
     restored = f"revision {row['restored']}"
     if not row["changed"]:
         print_result(options, row, f'job "{name}" has the definition of {restored} already', name="job")

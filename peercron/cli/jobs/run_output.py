@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NoReturn, TypeVar
 from peercron.cli.errors import FAILED, OK, RUN_STATUS_MAX, WAITED_TOO_LONG
 from peercron.cli.jobs.run_shards import LABEL_WIDTH, summary_lines, summary_of_large
 from peercron.cli.options import Options
-from peercron.cli.output import print_line
+from peercron.cli.output import in_zone, print_line
 from peercron.cli.route_paths import run_path
 from peercron.errors import Unreachable
 
@@ -129,7 +129,7 @@ def _print_shards(options: Options, run: RunView) -> None:
 def _print_failure(run: RunView) -> None:
     """Print the state and the reason of a run that has ended without success."""
     if run["finished_at"] is not None and run["state"] != "succeeded":
-        print_line(f"run {run['id']}: {run['state']}{': ' if run['reason'] else ''}{run['reason']}", err=True)
+        print_line(f"run {run['id']}: {run['state']}{': ' if run['reason'] else ''}{in_zone(run['reason'])}", err=True)
 
 
 def _print_silent_success(run: RunView) -> None:
@@ -151,7 +151,7 @@ def follow_job(options: Options, runs_path: str) -> NoReturn:
         if seen and len(runs) == RUNS and seen.isdisjoint(run["id"] for run in runs):
             print_line("--- runs are missing here: see peercron run list --since 1h", err=True)
         for run in runs[-1:] if seen is None else [run for run in runs if run["id"] not in seen]:
-            print_line(f"--- {run['id']}  {run['scheduled_for']}", err=True)
+            print_line(f"--- {run['id']}  {in_zone(run['scheduled_for'])}", err=True)
             _print_until_ended(options, run["id"])
         seen = {run["id"] for run in runs}
 

@@ -9,7 +9,7 @@ import click
 
 from peercron.cli.administration.completion import named
 from peercron.cli.options import common, options_of
-from peercron.cli.output import Column, print_pages, short_duration, wrapped
+from peercron.cli.output import Column, in_zone, print_pages, short_duration, wrapped
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_path
 from peercron.cli.terminal.job_output import plain_reason
@@ -61,7 +61,7 @@ def _state(shard: ShardView) -> str:
 
 
 def _why(shard: ShardView) -> str:
-    return plain_reason(": ".join(filter(None, (shard["reason"], shard.get("error"))))) or "–"
+    return plain_reason(": ".join(filter(None, (in_zone(shard["reason"]), shard.get("error"))))) or "–"
 
 
 _COLUMNS: tuple[Column[ShardView], ...] = (

@@ -10,13 +10,14 @@ from click.core import ParameterSource
 
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import OK
+from peercron.cli.instant_options import since_option
 from peercron.cli.jobs.run_shards import LABEL_WIDTH, cause_lines, shards, summary_lines, summary_of_large
 from peercron.cli.monitoring.history.ended_runs import bytes_text
-from peercron.cli.monitoring.history.since_option import since_option
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import (
     Column,
     format_instant,
+    in_zone,
     print_message,
     print_pages,
     print_record,
@@ -108,7 +109,7 @@ def run_columns(options: Options) -> tuple[Column[RunView], ...]:
         Column("EXIT", _exit_code, priority=4),
         Column("FINISHED", lambda row: format_instant(row["finished_at"], options), wide=True),
         Column("FLOW", lambda row: row.get("flow") or "–", wide=True),
-        Column("REASON", lambda row: row["reason"] or "–", wide=True),
+        Column("REASON", lambda row: in_zone(row["reason"]) or "–", wide=True),
     )
 
 
@@ -163,19 +164,21 @@ def show(run_id: str) -> None:
     """Show one run with all its attempts."""
     options = options_of()
     row: RunView = options.get(run_path(run_id))
+    reason = in_zone(row["reason"])
     lines = [
         ("run", row["id"]),
         ("job", row["job"]),
-        ("slot", row["scheduled_for"]),
+        ("slot", in_zone(row["scheduled_for"])),
         ("params", ", ".join(f"{name}={value}" for name, value in row["params"].items())),
         ("payload", _payload(row.get("payload"))),
         ("state", _state(row)),
         ("mode", row["mode"] or ""),
-        ("reason", wrapped(row["reason"], LABEL_WIDTH) if summary_of_large(row) else row["reason"] or ""),
+        ("reason", wrapped(reason, LABEL_WIDTH) if summary_of_large(row) else reason),
+        ("error", "" if row["mode"] == "parallel" and "shards" in row else row.get("error", "")),  # see `cause_lines`
         ("flow", row.get("flow") or ""),
         ("item", f"{row['item'] or 'a removed item'} of queue {row['queue']}" if "queue" in row else ""),
-        ("not before", row["not_before"] or ""),
-        ("finished", row["finished_at"] or ""),
+        ("not before", in_zone(row["not_before"])),
+        ("finished", in_zone(row["finished_at"])),
         ("checkpoint", counted(row["checkpoint_bytes"], "byte") if row.get("checkpoint_bytes") else ""),
         *((f"attempt {attempt['n']}", _attempt(attempt)) for attempt in row["attempts"]),
         *_shard_lines(row),
@@ -190,7 +193,7 @@ def _shard_lines(row: RunView) -> list[tuple[str, str]]:
         return summary_lines(row, summary)
     lines = [
         *((f"shard {shard['n']}", _shard(shard)) for shard in row.get("shards", ())),
-        *(("left out", f"{node['node']}  ({node['reason']})") for node in row.get("absent", ())),
+        *(("left out", f"{node['node']}  ({in_zone(node['reason'])})") for node in row.get("absent", ())),
     ]
     summary = row.get("shard_summary")
     if summary and summary["failures"] and row["mode"] == "parallel":
@@ -211,19 +214,19 @@ def _shard(shard: ShardView) -> str:
     """Describe a shard by its last attempt, or by its state if it has none. `run show SHARD` shows all attempts."""
     if shard["attempt"] is None:
         node = f" for {shard['node']}" if shard["node"] else ""
-        return f"{shard['state']}{node}" + (f"  ({shard['reason']})" if shard["reason"] else "")
+        return f"{shard['state']}{node}" + (f"  ({in_zone(shard['reason'])})" if shard["reason"] else "")
     return _attempt(shard["attempt"])
 
 
 def _attempt(attempt: AttemptView) -> str:
     code = f", exit {attempt['exit_code']}" if attempt["exit_code"] is not None else ""
-    times = " – ".join(filter(None, (attempt["started_at"], attempt["finished_at"])))
+    times = in_zone(" – ".join(filter(None, (attempt["started_at"], attempt["finished_at"]))))
     code += ", disconnected" if attempt.get("disconnected") else ""
     text = f"{attempt['state']} on {attempt['node']}{code}, token {attempt['token']}  {times}"
-    text += f"  ({attempt['reason']})" if attempt["reason"] else ""
+    text += f"  ({in_zone(attempt['reason'])})" if attempt["reason"] else ""
     if peak_bytes := attempt.get("peak_bytes"):  # release 0.2.0 does not measure it
         text += f"  CPU {short_duration(attempt['cpu_ms'] or 0)}, memory {bytes_text(peak_bytes)}"
-    return f"{text}  why this node: {attempt['why']}" if attempt["why"] else text
+    return f"{text}  why this node: {in_zone(attempt['why'])}" if attempt["why"] else text
 
 
 @run.command()
@@ -277,7 +280,7 @@ def cancel(run_ids: tuple[str, ...]) -> None:
             rows.append(row)
             print_message(options, f"run {run_id}: {'cancelling' if row['state'] == 'running' else row['state']}")
             if _is_disconnected(row):
-                print_message(options, row["reason"])
+                print_message(options, in_zone(row["reason"]))
 
 
 @run.command()
@@ -304,7 +307,7 @@ def print_new_run(options: Options, row: StartedRun, *, follow: bool, wait_s: fl
     if not follow:
         lines = [("run", row["id"])]
         if "state" in row:
-            lines += [("state", row["state"]), ("reason", row["reason"])]
+            lines += [("state", row["state"]), ("reason", in_zone(row["reason"]))]
         print_record(options, row, lines, name="id")
         return OK
     from peercron.cli.jobs.run_output import follow_run

@@ -10,7 +10,7 @@ import click
 
 from peercron.cli.administration.completion import named
 from peercron.cli.options import Options, common, name_and_value, options_of
-from peercron.cli.output import print_line, print_message, print_record, to_yaml
+from peercron.cli.output import in_zone, print_line, print_message, print_record, to_yaml
 from peercron.cli.resumed_streams import follow, read_rows
 from peercron.errors import Compacted
 from peercron.units import counted
@@ -90,11 +90,13 @@ def _print_event(options: Options, event: EventView) -> None:
             click.echo(event["id"])
         case form:
             details = "  ".join(
-                f"{key}={value}" for key, value in event.items() if key not in _HIDDEN_KEYS and value != ""
+                f"{key}={in_zone(str(value))}"
+                for key, value in event.items()
+                if key not in _HIDDEN_KEYS and value != ""
             )
             event_id = f"{event['id'] or '–':<12}  " if form == "wide" else ""
             what = f"{event['kind']} {event['what']}"
-            print_line(f"{event_id}{event['at'] or '–':<24}  {what:<18}  {event['name']}  {details}".rstrip())
+            print_line(f"{event_id}{in_zone(event['at']) or '–':<24}  {what:<18}  {event['name']}  {details}".rstrip())
 
 
 @click.group()
@@ -124,4 +126,4 @@ def emit(name: str, params: tuple[str, ...]) -> None:
         print_record(options, answer, (), name="event")
     print_message(options, f"event {answer['event']} reached {counted(answer['jobs'], 'job')}")
     for skipped in answer.get("skipped", ()):
-        print_message(options, f"job {skipped['job']} got no run: {skipped['reason']}")
+        print_message(options, f"job {skipped['job']} got no run: {in_zone(skipped['reason'])}")

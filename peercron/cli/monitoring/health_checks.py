@@ -8,7 +8,7 @@ import click
 
 from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.options import Options, common, options_of
-from peercron.cli.output import Column, format_instant, print_message, print_rows, short_name
+from peercron.cli.output import Column, format_instant, in_zone, print_message, print_rows, short_name
 from peercron.cli.terminal.job_output import plain_reason
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ def _columns(options: Options) -> tuple[Column[Health], ...]:
         Column("CHECK", lambda row: row["check"]),
         Column("RESULT", _verdict),
         Column("SINCE", lambda row: format_instant(row["since"], options), priority=2),
-        Column("WHY", lambda row: plain_reason(row["reason"].partition(": ")[2]), below=True),
+        Column("WHY", lambda row: plain_reason(in_zone(row["reason"]).partition(": ")[2]), below=True),
         Column("OBSERVERS", _observers, wide=True),
     )
 
@@ -66,6 +66,6 @@ def summary_by_node(rows: list[Health], *, of_one_job: bool = False) -> dict[str
         of_node = failing.setdefault(row["node"], [])
         if not row["well"]:
             name = row["check"] if of_one_job else f"{short_name(row['job'])}/{row['check']}"
-            reason = row["reason"].partition(": ")[2]
+            reason = in_zone(row["reason"]).partition(": ")[2]
             of_node.append(f"{name} {_verdict(row)}" + (f": {reason}" if reason else ""))
     return {node: ", ".join(checks) or "healthy" for node, checks in failing.items()}

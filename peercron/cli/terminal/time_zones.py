@@ -30,22 +30,22 @@ class Zone:
     rules: tzinfo | None
 
     def local(self, instant: str) -> datetime:
-        """Convert an instant of the API to this zone, without fractions of a second."""
-        at = datetime.fromisoformat(instant).replace(microsecond=0)
+        """Convert an instant of the API to this zone."""
+        at = datetime.fromisoformat(instant)
         try:
             return at.astimezone(self.rules)
         except (OverflowError, ValueError, OSError):  # the local time is beyond the years of `datetime`
             return at
 
-    def word(self, instant: str) -> str:
+    def word(self, instant: str, timespec: str = "seconds") -> str:
         """Return an instant as one word with its offset, for a cell or a command.
 
         >>> named_zone("Europe/Berlin").word("2026-12-24T01:00:00.000Z")
         '2026-12-24T02:00:00+01:00'
         """
-        return self.local(instant).isoformat().replace("+00:00", "Z")
+        return self.local(instant).isoformat("T", timespec).replace("+00:00", "Z")
 
-    def phrase(self, instant: str) -> str:
+    def phrase(self, instant: str, timespec: str = "seconds") -> str:
         """Return an instant with the name of this zone, for a sentence. A time that occurs twice also has its offset.
 
         >>> berlin = named_zone("Europe/Berlin")
@@ -54,7 +54,7 @@ class Zone:
         """
         at = self.local(instant)
         is_plain = at.tzinfo is self.rules and at.replace(fold=0).utcoffset() == at.replace(fold=1).utcoffset()
-        return f"{(at.replace(tzinfo=None) if is_plain else at).isoformat(' ')} {self.name}"
+        return f"{(at.replace(tzinfo=None) if is_plain else at).isoformat(' ', timespec)} {self.name}"
 
     def sentences(self, text: str) -> str:
         """Convert the instants in a reason or a message to this zone. The commands in the text stay as they are.
@@ -73,7 +73,8 @@ class Zone:
             return found[0]
         if at.tzinfo is None:
             at = at.replace(tzinfo=zone_named(found["zone"]))
-        return found[0] if at.tzinfo is None else self.phrase(at.isoformat())
+        timespec = "milliseconds" if "." in found["local"] else "seconds"
+        return found[0] if at.tzinfo is None else self.phrase(at.isoformat(), timespec)
 
 
 def named_zone(name: str) -> Zone:

@@ -74,7 +74,7 @@ def test_unknown_nodes_and_invalid_files_are_reported(file: str) -> None:
 
 def test_an_invalid_start_is_reported(file: str) -> None:
     result = CliRunner().invoke(cli, ["job", "simulate", file, "--from", "yesterday"])
-    assert (result.exit_code, "--from: 'yesterday' is not an instant" in result.stderr) == (2, True), result.output
+    assert (result.exit_code, "'--from': 'yesterday' is not a" in result.stderr) == (2, True), result.output
 
 
 def test_a_file_is_simulated_with_its_calendars(tmp_path: Path) -> None:

@@ -44,7 +44,7 @@ def test_pauses_take_an_end(shell: Shell) -> None:
         until
     )
     said = shell.ok("job", "pause", "a", "--until", until)
-    assert parse_instant_ms(said.removeprefix('job "a" paused until ').strip()) == parse_instant_ms(until)
+    assert said == 'job "a" paused until 2027-01-16 08:00:00 UTC\n'
     assert shell.ok("job", "resume", "a") == 'job "a" resumed\n'
     assert shell.ok("job", "pause", "a") == 'job "a" paused\n'
     shell.ok("pause", "--until", until)

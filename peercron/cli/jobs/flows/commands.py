@@ -10,11 +10,12 @@ import click
 
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import Conflict
-from peercron.cli.jobs.flows.find import find_flow, find_live_flow, local, slot_text
-from peercron.cli.monitoring.history.since_option import since_option
+from peercron.cli.instant_options import GivenTime, Time, since_option
+from peercron.cli.jobs.flows.find import find_flow, find_live_flow, is_slot, slot_argument, slot_text
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import (
     Column,
+    in_zone,
     print_message,
     print_record,
     print_rows,
@@ -38,9 +39,8 @@ def _not_empty(ctx: click.Context, param: click.Parameter, value: str | None) ->
 
 _slot = click.option(
     "--slot",
-    metavar="TIME",
-    callback=_not_empty,
-    help="The flow of this slot, like 2026-12-18 or '2026-12-18 02:00'.  [default: the newest]",
+    type=Time(),
+    help="The flow of this slot, like 2026-12-18 or '2026-12-18 02:00' in the job's time zone.  [default: the newest]",
 )
 #: States of flows that can be retried without --from.
 UNSUCCESSFUL = "failed,cancelled,skipped"
@@ -70,26 +70,27 @@ def list_flows(job_name: str | None, state: str | None, since: str | None, count
     filters = {key: value for key, value in given.items() if value}
     columns: tuple[Column[FlowView], ...] = (
         Column("FLOW", lambda row: short_name(row["job"])),
-        Column("SLOT", _slot_and_zone),
+        Column("SLOT", lambda row: slot_text(row, options.zone)),
         Column("STATE", lambda row: row["state"]),
         Column("STEPS", _counts, priority=3),
         Column("TOOK", _took, priority=2),
-        Column("WHERE IT STANDS", lambda row: row["reason"] or "–", below=True),
+        Column("WHERE IT STANDS", lambda row: in_zone(row["reason"]) or "–", below=True),
         Column("ID", lambda row: row["id"], wide=True),
     )
     rows: list[FlowView] = list(chain.from_iterable(pages(options, "/v1/flows", "flows", filters, most=count)))
     print_rows(options, rows, columns, name="id")
-    repairs = [f"peercron flow retry {_selection(row, rows)}" for row in rows if row["retry"]]
+    repairs = [f"peercron flow retry {_selection(options, row, rows)}" for row in rows if row["retry"]]
     for command in repairs[:REPAIRS_NAMED]:
         print_message(options, f"When the cause is fixed: {command}")
     if len(repairs) > REPAIRS_NAMED:
         print_message(options, f"{counted(len(repairs) - REPAIRS_NAMED, 'more flow')} can be retried")
 
 
-def _selection(row: FlowView, rows: Sequence[FlowView]) -> str:
+def _selection(options: Options, row: FlowView, rows: Sequence[FlowView]) -> str:
     """Return the arguments that select a flow: its job and slot, or its id if these are not unique."""
-    alike = [each for each in rows if (each["job"], slot_text(each)) == (row["job"], slot_text(row))]
-    return row["id"] if len(alike) > 1 else f"{short_name(row['job'])} --slot '{slot_text(row)}'"
+    slot = slot_argument(row, options.zone)
+    alike = [each for each in rows if each["job"] == row["job"] and is_slot(each, slot)]
+    return row["id"] if len(alike) > 1 else f"{short_name(row['job'])} --slot '{slot}'"
 
 
 def _counts(row: FlowView) -> str:
@@ -114,7 +115,7 @@ def _took(row: FlowView | StepView) -> str:
 @named("name")
 @_slot
 @common()
-def show(name: str, slot: str | None) -> None:
+def show(name: str, slot: GivenTime | None) -> None:
     """Show the steps of a flow: how each ended, where, and why."""
     options = options_of()
     row = find_flow(options, name, slot)
@@ -128,7 +129,7 @@ def show(name: str, slot: str | None) -> None:
     columns: tuple[Column[StepView], ...] = (
         Column("STEP", lambda step: short_name(step["job"])),
         Column("STATE", lambda step: step["state"].replace("_", " ")),
-        Column("STARTED", lambda step: _time_of_day(step["started_at"], row["timezone"]), priority=2),
+        Column("STARTED", lambda step: _time_of_day(step["started_at"], options), priority=2),
         Column("TOOK", _took, priority=2),
         Column("NODES", _nodes, priority=3),
         Column("RESULT", _result, below=True),
@@ -138,30 +139,25 @@ def show(name: str, slot: str | None) -> None:
     if row["retry"]:
         again = ", ".join(map(short_name, row["retry"]))
         kept = ", ".join(short_name(step["job"]) for step in row["steps"] if step["job"] not in row["retry"])
-        command = f"peercron flow retry {name}" + (f" --slot '{slot}'" if slot else "")
+        command = f"peercron flow retry {name}" + (f" --slot '{_fixed(slot, row, options)}'" if slot else "")
         print_message(options, f"When the cause is fixed: {command}     (runs {again}{'; keeps ' * bool(kept)}{kept})")
 
 
+def _fixed(slot: GivenTime, row: FlowView, options: Options) -> str:
+    """Return a value of --slot that selects this flow tomorrow too, which a time of day does not."""
+    return slot.text if slot.text[: len("2026")].isdecimal() else options.zone.word(row["scheduled_for"])
+
+
 def _title(row: FlowView) -> str:
-    return f"{short_name(row['job'])} of {_slot_and_zone(row)}"
-
-
-def _slot_and_zone(row: FlowView) -> str:
-    """Return the local time of a flow's slot, with the time zone of the schedule if it is not UTC.
-
-    >>> _slot_and_zone({"scheduled_for": "2026-12-18T01:00:00.000Z", "timezone": "Europe/Berlin"})
-    '2026-12-18 02:00 Europe/Berlin'
-    """
-    zone = row["timezone"]
-    return slot_text(row) + f" {zone}" * (zone not in ("", "UTC"))
+    return f"{short_name(row['job'])} of {slot_text(row, options_of().zone)}"
 
 
 def _is_late(row: FlowView) -> bool:
     return bool(row["within_ms"] and row["duration_ms"] and row["duration_ms"] > row["within_ms"])
 
 
-def _time_of_day(instant: str | None, timezone: str) -> str:
-    return "–" if instant is None else f"{local(instant, timezone):%H:%M:%S}"
+def _time_of_day(instant: str | None, options: Options) -> str:
+    return "–" if instant is None else f"{options.zone.local(instant):%H:%M:%S}"
 
 
 def _nodes(step: StepView) -> str:
@@ -170,13 +166,14 @@ def _nodes(step: StepView) -> str:
 
 
 def _result(step: StepView) -> str:
-    """Return the result of a step, which later steps receive, and the reason for its state.
+    """Return the result of a step, which later steps receive, and the reason for its state with its error line.
 
     >>> _result({"result": {"rows": 5}, "reason": "results missing: …"})
     'rows=5; results missing: …'
     """
     values = ", ".join(f"{key}={_short(value)}" for key, value in (step["result"] or {}).items())
-    return "; ".join(filter(None, (values, step["reason"]))) or "–"
+    why = ": ".join(filter(None, (in_zone(step["reason"]), step.get("error"))))
+    return "; ".join(filter(None, (values, why))) or "–"
 
 
 def _short(value: Any) -> str:
@@ -195,7 +192,7 @@ def _short(value: Any) -> str:
 )
 @click.option("--dry-run", is_flag=True, help="Only show which steps would run.")
 @common()
-def retry(name: str, slot: str | None, start: str | None, dry_run: bool) -> None:
+def retry(name: str, slot: GivenTime | None, start: str | None, dry_run: bool) -> None:
     """Run the unsuccessful steps again, and all steps after them.
 
     The runs have the same slot and parameters as before. All other steps keep their results.
@@ -235,7 +232,7 @@ def _with_advice(options: Options, error: Refused, name: str, tried: FlowView) -
         return error
     earlier: list[FlowView] = next(pages(options, "/v1/flows", "flows", {"job": name, "state": UNSUCCESSFUL}, most=1))
     if earlier:
-        command = f"peercron flow retry {name} --slot '{slot_text(earlier[0])}'"
+        command = f"peercron flow retry {name} --slot '{slot_argument(earlier[0], options.zone)}'"
         advice = f"to retry another flow ({earlier[0]['state']}): {command}"
     elif is_live:
         return error
@@ -249,7 +246,7 @@ def _with_advice(options: Options, error: Refused, name: str, tried: FlowView) -
 @named("name")
 @_slot
 @common()
-def cancel(name: str, slot: str | None) -> None:
+def cancel(name: str, slot: GivenTime | None) -> None:
     """Cancel a flow: its live runs, and all further steps."""
     from peercron.formats.api import flows as api
     from peercron.formats.api.endpoint import NoFields

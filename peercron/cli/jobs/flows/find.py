@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from datetime import datetime
+from datetime import UTC
 from itertools import chain, islice
 from typing import TYPE_CHECKING
 
 from peercron.cli.errors import Conflict
+from peercron.cli.instant_options import GivenTime, now
 from peercron.cli.options import Options
 from peercron.cli.output import short_name
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import flow_path, job_path
-from peercron.core.schedule.zones import zone_named
+from peercron.cli.terminal.time_zones import Zone, named_zone
 from peercron.errors import Refused
+from peercron.system.text.instant_parser import parse_period
 
 if TYPE_CHECKING:
     from peercron.formats.api.flows import FlowView
@@ -27,12 +29,18 @@ _ID = re.compile(r"[0-9a-f]{1,16}(-[0-9]{1,6})?/([me][0-9]+|[0-9]{9,})(-[0-9]+)?
 SLOTS_NAMED = 5
 
 
-def find_flow(options: Options, name: str, slot: str | None, *, state: str = "") -> FlowView:
+def find_flow(options: Options, name: str, slot: GivenTime | None, *, state: str = "") -> FlowView:
     """Return a job's flow for `slot`, or its newest flow if `slot` is None. Raises Refused if there is no such flow.
 
     `name` is the name of a job, or the id of a flow. `state` limits the search to flows in these comma-separated
-    states. It is ignored if `name` is an id.
+    states. It is ignored if `name` is an id. The time zone of the flow becomes that of the output.
     """
+    row = _find(options, name, slot.text if slot else None, state)
+    options.use_zone(row["timezone"])
+    return row
+
+
+def _find(options: Options, name: str, slot: str | None, state: str) -> FlowView:
     if _ID.fullmatch(name) and slot is None:
         row: FlowView = options.get(flow_path(name))
         return row
@@ -47,7 +55,7 @@ def find_flow(options: Options, name: str, slot: str | None, *, state: str = "")
     raise Refused("not_found", f"job {short_name(key)} has no flow with {which}; see `peercron flow list --job {name}`")
 
 
-def find_live_flow(options: Options, name: str, slot: str | None) -> FlowView:
+def find_live_flow(options: Options, name: str, slot: GivenTime | None) -> FlowView:
     """Return a job's live (queued or running) flow. If `name` is the id of a flow, return that flow in any state.
 
     Without a slot, raises Conflict if the job has several live flows, because the user may not mean the newest.
@@ -55,7 +63,7 @@ def find_live_flow(options: Options, name: str, slot: str | None) -> FlowView:
     live = "queued,running"
     found = find_flow(options, name, slot, state=live)
     if slot is None and found["id"] != name:
-        slots = [slot_text(row) for row in islice(_flows_of(options, name, live), SLOTS_NAMED)]
+        slots = [slot_argument(row, options.zone) for row in islice(_flows_of(options, name, live), SLOTS_NAMED)]
         if len(slots) > 1:
             message = f"job {name} has several live flows, with the slots {', '.join(slots)}"
             raise Conflict(message, 0, f'name one of them: --slot "{slots[-1]}"')
@@ -67,20 +75,31 @@ def _flows_of(options: Options, name: str, state: str = "") -> Iterator[FlowView
     return chain.from_iterable(pages(options, "/v1/flows", "flows", filters))
 
 
-def slot_text(row: FlowView) -> str:
-    """Return the slot of a flow in the time zone of its schedule. Seconds are left out if they are zero.
+def slot_text(row: FlowView, zone: Zone) -> str:
+    """Return the slot of a flow in a time zone, with the name of that zone. Seconds are left out if they are zero.
 
-    >>> slot_text({"scheduled_for": "2026-12-18T01:00:00.000Z", "timezone": "Europe/Berlin"})
-    '2026-12-18 02:00'
+    >>> slot_text({"scheduled_for": "2026-12-18T01:00:00.000Z"}, named_zone("Europe/Berlin"))
+    '2026-12-18 02:00 Europe/Berlin'
     """
-    text = _local_slot(row).strftime("%Y-%m-%d %H:%M:%S")
-    return text.removesuffix(":00")
+    return re.sub(r"( \d\d:\d\d):00", r"\1", zone.phrase(row["scheduled_for"]), count=1)
+
+
+def slot_argument(row: FlowView, zone: Zone) -> str:
+    """Return the value of --slot for a flow, in the zone of an output. It has an offset where a local time won't do.
+
+    >>> night = {"scheduled_for": "2026-12-18T01:00:00.000Z", "timezone": "Europe/Berlin"}
+    >>> slot_argument(night, named_zone("Europe/Berlin")), slot_argument(night, named_zone("Asia/Tokyo"))
+    ('2026-12-18 02:00', '2026-12-18T10:00:00+09:00')
+    """
+    if zone != named_zone(row["timezone"]):
+        return zone.word(row["scheduled_for"])
+    return slot_text(row, zone).removesuffix(f" {zone.name}")
 
 
 def is_slot(row: FlowView, slot: str) -> bool:
-    """Return whether a flow has this slot. `slot` is a time with a UTC offset, or a prefix of the local slot time.
+    """Return whether a flow has this slot. `slot` is a time or a day, or a prefix of the local slot time.
 
-    A local time may end with the time zone of the schedule, as in the output of `flow list`.
+    A local time is in the time zone of the schedule, unless it names another, as in the output of `flow list`.
 
     >>> night = {"scheduled_for": "2026-12-18T01:00:00.000Z", "timezone": "Europe/Berlin"}
     >>> [is_slot(night, text) for text in ("2026-12-18", "2026-12-18 02:00", "2026-12-18T01:00:00Z", "2026-12-17")]
@@ -93,23 +112,14 @@ def is_slot(row: FlowView, slot: str) -> bool:
     >>> [is_slot(night, text) for text in ("2026-12-1", "2026-12-18 0", "", "2026-12", "2026-12-18 02")]
     [False, False, False, True, True]
     """
-    at = _local_slot(row)
-    slot = slot.strip().removesuffix(f" {row['timezone']}")
+    zone = named_zone(row["timezone"])
+    at = zone.local(row["scheduled_for"])
+    prefix = slot.strip().removesuffix(f" {zone.name}").replace("T", " ")
+    if re.match(rf"{re.escape(prefix)}(?!\d)", f"{at:%Y-%m-%d %H:%M:%S}"):
+        return True
     try:
-        wanted = datetime.fromisoformat(slot.strip())
+        first, last, is_day = parse_period(slot, now(), zone.rules)
     except ValueError:
-        wanted = None
-    if wanted is not None and wanted.tzinfo is not None:
-        return wanted.replace(microsecond=0) == at
-    prefix = slot.strip().replace("T", " ")
-    return re.match(rf"{re.escape(prefix)}(?!\d)", at.strftime("%Y-%m-%d %H:%M:%S")) is not None
-
-
-def _local_slot(row: FlowView) -> datetime:
-    return local(row["scheduled_for"], row["timezone"])
-
-
-def local(instant: str, timezone: str) -> datetime:
-    """Convert an instant from the HTTP API to a time zone. Leaves out fractions of a second."""
-    at, zone = datetime.fromisoformat(instant).replace(microsecond=0), zone_named(timezone)
-    return at.astimezone(zone) if zone is not None else at
+        return False
+    at = at.astimezone(UTC).replace(microsecond=0)  # in its zone, a time that occurs twice equals no other time
+    return first <= at <= last if is_day else at in (first.replace(microsecond=0), last.replace(microsecond=0))

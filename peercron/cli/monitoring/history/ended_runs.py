@@ -6,7 +6,17 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from peercron.cli.options import Options
-from peercron.cli.output import Column, Row, format_instant, print_line, print_pages, short_duration, short_name
+from peercron.cli.output import (
+    Column,
+    Row,
+    format_instant,
+    in_zone,
+    instant_in_words,
+    print_line,
+    print_pages,
+    short_duration,
+    short_name,
+)
 from peercron.cli.pagination import pages
 from peercron.cli.terminal.job_output import plain_reason
 
@@ -48,8 +58,8 @@ def _nodes(row: EndedRun) -> str:
 
 
 def why_text(row: EndedRun) -> str:
-    """Return why a run did not succeed, with the last line of its output."""
-    return plain_reason(": ".join(filter(None, (row["reason"], row["last_line"])))) or "–"
+    """Return why a run did not succeed, with its error line."""
+    return plain_reason(": ".join(filter(None, (in_zone(row["reason"]), row["last_line"])))) or "–"
 
 
 def duration_text(duration_ms: int | None) -> str:
@@ -74,5 +84,5 @@ def bytes_text(size: int | None) -> str:
 def print_missing(missing: list[MissingTime], options: Options) -> None:
     """Say on stderr why an answer is incomplete."""
     for gap in missing:
-        since = f"from {format_instant(gap['from'], options)} " if gap["from"] else "up "
-        print_line(f"incomplete: {since}to {format_instant(gap['to'], options)}: {gap['why']}", err=True)
+        since = f"from {instant_in_words(gap['from'], options)} " if gap["from"] else "up "
+        print_line(f"incomplete: {since}to {instant_in_words(gap['to'], options)}: {in_zone(gap['why'])}", err=True)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from peercron.cli.errors import DEGRADED, NOT_FOUND, OK
-from peercron.cli.monitoring.history.since_option import since_option
+from peercron.cli.instant_options import since_option
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, format_instant, print_line, print_rows, short_name, terminal_width
 from peercron.cli.terminal.job_output import plain_reason

@@ -31,9 +31,10 @@ def history(name: str, days: int) -> None:
     Monday, 00:00 UTC.
     """
     options = options_of()
+    options.use_zone("UTC")
     answer: JobHistory = options.get(job_path(name, "/history"), days=days)
     columns: tuple[Column[JobWeek], ...] = (
-        Column("WEEK", lambda row: row["week"][:10]),
+        Column("WEEK (UTC)", lambda row: row["week"][:10]),
         Column("RUNS", lambda row: str(row["runs"])),
         Column("FAILED", lambda row: str(row["failed"])),
         Column("MISSED", lambda row: str(row["missed"]), priority=1),

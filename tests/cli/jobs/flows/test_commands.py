@@ -46,11 +46,9 @@ def end_all(shell: Shell, **exit_codes: int) -> None:
 
 def test_a_failed_flow_shows_the_failed_step_and_the_command_that_repairs_it(night: Shell) -> None:
     run(night, clean_a=1)
-    title, row, advice = night.ok("flow", "list", "--since", "8h").splitlines()
+    title, row, advice = night.ok("flow", "list", "--since", "8h", TZ="Asia/Tokyo").splitlines()
     assert title.split() == ["FLOW", "SLOT", "STATE", "STEPS", "TOOK", "WHERE", "IT", "STANDS"]
-    assert row.split(maxsplit=3)[:3] == ["extract", "2027-01-15", "17:00"], (
-        "the slot is in the time zone of the schedule"
-    )
+    assert row.split()[:4] == ["extract", "2027-01-15", "17:00", "Asia/Tokyo"]
     assert "2 succeeded, 1 failed, 1 skipped" in row
     assert row.endswith("clean_a failed: exit code 1")
     assert advice == "When the cause is fixed: peercron flow retry extract --slot '2027-01-15 17:00'"

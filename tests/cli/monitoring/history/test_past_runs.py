@@ -36,7 +36,7 @@ def test_an_incomplete_list_of_runs_names_the_missing_period(shell: Shell) -> No
     shell.ok("run", "list", "--since", "1h")
     shell.node.history.file.add_gap(NOW_MS - 60_000, NOW_MS)
     result = shell("run", "list", "--since", "2026-01-01")
-    assert result.stderr.startswith("incomplete: from 2027-01-15T07:59:00Z to 2027-01-15T08:00:00Z: ")
+    assert result.stderr.startswith("incomplete: from 2027-01-15 07:59:00 UTC to 2027-01-15 08:00:00 UTC: ")
 
 
 def test_live_runs_count_towards_the_number_of_listed_runs(shell: Shell) -> None:

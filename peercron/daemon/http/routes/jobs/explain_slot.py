@@ -21,7 +21,7 @@ from peercron.errors import JobNotFound
 from peercron.formats.api import history as api
 from peercron.node.history.queries import Window, following_slot, incidents, is_known, slots_of_job
 from peercron.node.history_queries import missing
-from peercron.system.text.past_instant_parser import past_instant
+from peercron.system.text.instant_parser import parse_period
 from peercron.views.explain_slot import MINUTE_MS, NEAR_MS, explain_slot, local_zone
 from peercron.views.history import history_view
 from peercron.views.json_rows import instant
@@ -72,7 +72,7 @@ async def explain_past_slot(request: web.Request, query: api.SlotQuery) -> api.S
 def _read_at(request: web.Request, text: str, zone: str) -> int:
     now = datetime.fromtimestamp(now_ms(request) / 1_000, UTC)
     try:
-        at = past_instant(text, now, zone_named(zone) or UTC)
+        at = parse_period(text, now, zone_named(zone) or UTC).first
         if at.year > YEAR_MAX:
             raise ValueError(f"must not be after the year {YEAR_MAX}")
     except ValueError as error:
