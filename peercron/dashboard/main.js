@@ -1,9 +1,10 @@
 // Starts the page: opens the view for the address, and draws it with the parts that all views share.
 
 import { address, href, rememberScrolling, restoreScrolling } from "./lib/address.js";
-import { Problem } from "./lib/api.js";
+import { orProblem, Problem, read } from "./lib/api.js";
 import { byId, draw, h } from "./lib/dom.js";
 import { live } from "./lib/live.js";
+import { capitalized } from "./lib/text.js";
 import { applyTheme } from "./lib/theme.js";
 import { alarms } from "./parts/alarms.js";
 import { linkButton } from "./parts/buttons.js";
@@ -11,7 +12,7 @@ import { ask } from "./parts/dialog.js";
 import { listenToKeys } from "./parts/keyboard.js";
 import { head } from "./parts/layout.js";
 import { navigation, titleSign } from "./parts/navigation.js";
-import { askForToken } from "./parts/sign_in.js";
+import { askForToken, proxyNotice, reloadButton } from "./parts/sign_in.js";
 import { empty, failure, skeleton } from "./parts/states.js";
 import { VIEWS } from "./views.js";
 
@@ -60,22 +61,39 @@ async function mayDropDraft() {
  * @returns {Promise<import("./lib/live.js").View>}
  */
 async function viewOf(word, name) {
-  /** @type {(title: string, text: string, step: import("./lib/dom.js").Child) => import("./lib/live.js").View} */
-  const instead = (title, text, step) => ({
-    title,
-    load: async () => null,
-    draw: () => [head({ title }), empty({ icon: "search", title: text }, step)],
-  });
-  if (!Object.hasOwn(VIEWS, word)) return instead("Not found", "No page has this address", linkButton("Go home", "#/"));
+  if (!Object.hasOwn(VIEWS, word)) return NOT_FOUND;
   const makeView = await VIEWS[word].load().catch(reportError);
-  const again = h("button", { class: "button", onclick: () => location.reload() }, "Try again");
-  return makeView ? makeView(name) : instead("Not loaded", "The node did not send this page", again);
+  return makeView ? makeView(name) : NOT_LOADED;
 }
+
+/** @type {import("./lib/live.js").View} */
+const NOT_FOUND = {
+  title: "Not found",
+  load: async () => null,
+  draw: () => [head({ title: "Not found" }), empty({ title: "No page has this address" }, linkButton("Go home", "#/"))],
+};
+
+/**
+ * Stands for a view whose script has not arrived. The browser tells no cause, so a request finds it out. Only a reload
+ * makes the browser ask for the script again.
+ * @type {import("./lib/live.js").View<unknown>}
+ */
+const NOT_LOADED = {
+  title: "Not loaded",
+  load: (signal) => orProblem(read("/v1/status", signal)),
+  draw(answer) {
+    const text = answer instanceof Problem && capitalized(answer.message);
+    return [
+      head({ title: "Not loaded" }),
+      empty({ icon: "warn", title: "This page has not arrived", text }, reloadButton()),
+    ];
+  },
+};
 
 function redraw() {
   const { word } = address();
   draw(byId("navigation"), navigation(Object.hasOwn(VIEWS, word) ? VIEWS[word].place : null));
-  draw(byId("alarms"), alarms());
+  draw(byId("alarms"), proxyNotice() ?? alarms());
   drawView();
   document.title = `${titleSign()}${live.view?.title ?? "…"} · ${live.status?.cluster ?? "peercron"}`;
 }
@@ -112,12 +130,17 @@ async function preloadViews() {
   for (const { load } of Object.values(VIEWS)) await load().catch(() => null);
 }
 
-applyTheme();
-listenToKeys();
-live.redraw = redraw;
-live.onDenied = askForToken;
-byId("skip").onclick = () => byId("view").focus();
-window.addEventListener("hashchange", openAddress);
-window.addEventListener("beforeunload", (event) => live.view?.hasDraft?.() && event.preventDefault());
-live.start();
-await openAddress();
+async function start() {
+  applyTheme();
+  listenToKeys();
+  live.redraw = redraw;
+  live.onDenied = askForToken;
+  byId("skip").onclick = () => byId("view").focus();
+  window.addEventListener("hashchange", openAddress);
+  window.addEventListener("beforeunload", (event) => live.view?.hasDraft?.() && event.preventDefault());
+  live.start();
+  await openAddress();
+}
+
+// start_check.js hides the page in a browser that is too old.
+if (!byId("app").hidden) await start();

@@ -37,6 +37,9 @@ export class Problem extends Error {
   }
 }
 
+/** The code of a Problem that comes from a proxy which asks for a sign-in. The request has not reached the node. */
+export const PROXY_SIGN_IN = "proxy_sign_in";
+
 /** Encode the name of a job or a run for a path. Its slash becomes %2F. */
 export const part = encodeURIComponent;
 
@@ -64,17 +67,29 @@ export async function send(path, options = {}, timeout = TIMEOUT_MS) {
   if (location.pathname !== "/") headers["Peercron-Path"] = path.split("?")[0];
   let response;
   try {
-    response = await fetch(`.${path}`, { ...options, headers, signal, cache: "no-store", redirect: "error" });
+    response = await fetch(`.${path}`, { ...options, headers, signal, cache: "no-store", redirect: "manual" });
   } catch (error) {
     if (options.signal?.aborted) throw error;
     throw new Problem(0, "unreachable", "the node does not answer");
   } finally {
     clearTimeout(timer);
   }
+  if (isSignInOfProxy(response)) {
+    response.body?.cancel().catch(() => null);
+    // 511 is "Network Authentication Required". With 401, the page would ask for an access token.
+    throw new Problem(511, PROXY_SIGN_IN, "your sign-in at the proxy has expired; reload the page to sign in again");
+  }
   recordDate(response.headers.get("Date"));
   lastIndex = Number(response.headers.get("Peercron-Index")) || lastIndex;
   if (!response.ok && response.status !== 304) throw await problemOf(response);
   return response;
+}
+
+/** The API never redirects, never sends HTML, and gives each refusal as a problem. @param {Response} response */
+function isSignInOfProxy({ type, ok, status, headers }) {
+  const content = headers.get("Content-Type") ?? "";
+  if ([401, 403, 511].includes(status)) return !content.startsWith("application/problem+json");
+  return type === "opaqueredirect" || (ok && content.startsWith("text/html"));
 }
 
 /** @param {Response} response */

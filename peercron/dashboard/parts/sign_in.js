@@ -1,11 +1,15 @@
-// Asks for the access token when the node has refused a request.
+// Asks for the access token when the node has refused a request, and for a new sign-in when a proxy has.
 
 import { token } from "../lib/access_token.js";
+import { PROXY_SIGN_IN } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { capitalized } from "../lib/text.js";
+import { button, linkButton } from "./buttons.js";
 import { openDialog } from "./dialog.js";
 import { field, input } from "./fields.js";
+import { notice } from "./layout.js";
+import { time } from "./status.js";
 
 let isAsking = false;
 
@@ -50,6 +54,24 @@ function typedToken(problem) {
   );
   return new Promise((resolve) =>
     dialog.addEventListener("close", () => resolve(secret.validity.valid ? secret.value.trim() : "")),
+  );
+}
+
+export const reloadButton = (look = "") =>
+  button({ label: "Reload", scope: "read", class: look, onclick: () => location.reload() });
+
+/** Draw the notice that a proxy asks for a sign-in, if it does. A sign-in in another tab keeps what the user has typed. */
+export function proxyNotice() {
+  if (live.problem?.code !== PROXY_SIGN_IN) return null;
+  const hasInput = live.view?.hasDraft?.();
+  const advice = hasInput
+    ? " Sign in again in a new tab, so that your changes stay."
+    : " Reload the page to sign in again.";
+  const age = live.answeredAt > 0 && [" This is the state of ", time(live.answeredAt), "."];
+  return notice(
+    "warn",
+    [h("b", {}, "Your sign-in at the proxy has expired."), advice, age],
+    hasInput ? linkButton("Sign in", "./", { class: "small", props: { target: "_blank" } }) : reloadButton("small"),
   );
 }
 

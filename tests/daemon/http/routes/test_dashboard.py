@@ -7,10 +7,11 @@ from pathlib import Path
 
 import peercron.dashboard
 from peercron.daemon.http.app import ROUTES
+from peercron.formats.api.dashboard import CONTENT_TYPES
 from tests.daemon.http.conftest import Site
 
 FOLDER = Path(peercron.dashboard.__file__).parent
-NAMES = sorted(str(path.relative_to(FOLDER)) for path in FOLDER.rglob("*.*") if path.suffix != ".json")
+NAMES = sorted(str(path.relative_to(FOLDER)) for path in FOLDER.rglob("*.*") if path.suffix[1:] in CONTENT_TYPES)
 SCRIPTS = {name: (FOLDER / name).read_text(encoding="utf-8") for name in NAMES if name.endswith(".js")}
 ALL = "\n".join(SCRIPTS.values())
 
