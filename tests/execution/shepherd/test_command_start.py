@@ -274,6 +274,7 @@ async def test_secrets_are_read_as_the_node_and_cwd_is_entered_as_the_user(node:
     assert result.reason.endswith("closed: Permission denied")
 
 
+@pytest.mark.default  # the scripts run only that tier as an ordinary user
 @pytest.mark.skipif(ROOT, reason="root can become any user")
 async def test_only_root_can_run_a_command_as_another_user(node: Harness) -> None:
     result = await node.run(CommandTask(argv=("true",), user="root"))
