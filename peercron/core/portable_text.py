@@ -29,7 +29,7 @@ _STRING_OR_BRACKET: Final = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"?|[\[\]{}]', re
 _DEPTH_CHANGE: Final = {"[": 1, "{": 1, "]": -1, "}": -1}
 
 
-def is_printable(text: str, level: int) -> bool:
+def is_printable(text: str, level: int = PORTABLE_LEVEL) -> bool:
     """Return whether the text counts as printable at this feature level. Unassigned code points do from level 5 on."""
     if text.isascii() or level < PORTABLE_LEVEL:
         return text.isprintable()

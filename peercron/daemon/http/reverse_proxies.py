@@ -13,6 +13,7 @@ from aiohttp.http import RawRequestMessage
 from yarl import URL
 
 from peercron.core.model.tokens import Scope, allowed
+from peercron.core.portable_text import is_printable
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import node_of
 from peercron.system.config.proxies import EVERYONE, ProxySignIn
@@ -62,7 +63,7 @@ def _is_trusted(sign_in: ProxySignIn, remote: str | None) -> bool:
 
 def _user_of(request: web.Request, sign_in: ProxySignIn) -> ProxyUser:
     name = request.headers[sign_in.user_header]
-    if len(name) > USER_LENGTH_MAX or not name.isprintable():
+    if len(name) > USER_LENGTH_MAX or not is_printable(name):
         raise BadRequest(f"header.{sign_in.user_header}", f"must be at most {USER_LENGTH_MAX} printable characters")
     for header in (sign_in.user_header, sign_in.groups_header):
         if len(request.headers.getall(header, ())) > 1:

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from peercron.core.model.task_kinds import Reference, SecretSource
+from peercron.core.portable_text import is_printable
 from peercron.formats.jobspec.problems import AddProblem
 from peercron.formats.jobspec.schema import HttpTable
 
@@ -30,7 +31,7 @@ def parse_reference(
         add_problem(key, f"unknown key {unknown[0]!r}; a reference has {', '.join((*SOURCES, *options))}")
     elif len(sources) != 1 or not isinstance(place := table[sources[0]], str) or not place:
         add_problem(key, f"must be text in quotes, or {FORMS}")
-    elif not isinstance(prefix, str) or not prefix.isprintable():
+    elif not isinstance(prefix, str) or not is_printable(prefix):
         add_problem(f"{key}.prefix", 'must be text without control characters, like "Bearer "')
     elif not isinstance(mask, bool):
         add_problem(f"{key}.mask", "must be true or false")

@@ -27,6 +27,7 @@ from peercron.core.model.task_kinds import (
     Task,
     TcpTask,
 )
+from peercron.core.portable_text import is_printable
 from peercron.formats.jobspec.containers import read_container, render_container
 from peercron.formats.jobspec.problems import AddProblem, exactly_one_of
 from peercron.formats.jobspec.references import parse_reference, render_reference, with_references_in_place
@@ -235,7 +236,7 @@ def _http(table: HttpTable, add_problem: AddProblem) -> HttpTask:
         _check_url(table.url, add_problem)
     values = {name: _text_or_reference(f"http.headers.{name}", value, add_problem) for name, value in headers.items()}
     for name, value in values.items():
-        if not _HEADER.fullmatch(name) or (isinstance(value, str) and not value.isprintable()):
+        if not _HEADER.fullmatch(name) or (isinstance(value, str) and not is_printable(value)):
             add_problem(f"http.headers.{name}", "must be a valid header without control characters")
     if len({name.lower() for name in headers}) < len(headers):
         add_problem("http.headers", "must not name a header twice; upper and lower case are the same")
@@ -287,7 +288,7 @@ def _check_url(url: str, add_problem: AddProblem) -> None:
         valid = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
     except ValueError:
         valid = False
-    if not valid or not url.isprintable() or " " in url:
+    if not valid or not is_printable(url) or " " in url:
         add_problem("http.url", f"must be like http://host:port/path; got {shown_address(url)!r}")
 
 

@@ -16,6 +16,7 @@ from peercron.core.commands.workers import OpenWorkerSession
 from peercron.core.feature_level import SINCE
 from peercron.core.model.tokens import Scope
 from peercron.core.model.workers import Worker
+from peercron.core.portable_text import is_printable
 from peercron.core.reasons import shortened, words
 from peercron.errors import NoLeader
 from peercron.formats.api.credentials import digest_of
@@ -133,7 +134,7 @@ def session_for(
         return Rejected(codes.SESSION_IN_USE, reason, retry=True, term=term)
     if not hello.key:
         return Rejected(Refusal.INVALID.value, "a worker needs a key", retry=False)
-    if not all(map(str.isprintable, (hello.info.version, hello.info.dc, *chain(*hello.info.tags)))):
+    if not all(map(is_printable, (hello.info.version, hello.info.dc, *chain(*hello.info.tags)))):
         return Rejected(Refusal.INVALID.value, "version, dc and tags must not contain control characters", retry=False)
     live = state.live_attempts.get(hello.info.id, {})
     command = OpenWorkerSession(

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from peercron.core.limits import NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
+from peercron.core.portable_text import is_printable
 from peercron.errors import Problem
 from peercron.system.text.decoding import TextError, decode_text, with_newlines
 from peercron.system.text.toml_errors import cure
@@ -427,7 +428,7 @@ def read(spec: Field, raw: object) -> Any:
 def _text(spec: Field, raw: object) -> str:
     if not isinstance(raw, str) or not raw.strip():
         raise ValueError(f"must be {spec.form}" + (", as text" if spec.is_secret else f", not {raw!r}"))
-    if not raw.isprintable():
+    if not is_printable(raw):
         raise ValueError("must not contain control characters" + f": {raw!r}" * (not spec.is_secret))
     return raw.strip()
 

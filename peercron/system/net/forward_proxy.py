@@ -8,6 +8,7 @@ from ipaddress import ip_address, ip_network
 from typing import Final
 from urllib.parse import urlsplit
 
+from peercron.core.portable_text import is_printable
 from peercron.system.net.address import is_ip_address, is_loopback, is_unspecified
 
 #: The value of `--proxy` that takes the proxies from the environment.
@@ -83,7 +84,7 @@ def _checked(url: str, demand: str) -> str:
         is_valid = parts.hostname and parts.port != 0 and not (parts.path.strip("/") or parts.query or parts.fragment)
     except ValueError:
         is_valid = False
-    if not is_valid or not url.isprintable() or " " in url:
+    if not is_valid or not is_printable(url) or " " in url:
         raise ValueError(f"{demand}; in a password, write characters such as / and # as %2F and %23")
     if parts.scheme not in ("http", "https"):
         raise ValueError(f"{demand}; other kinds of proxies, such as SOCKS, are not supported")

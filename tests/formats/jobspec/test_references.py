@@ -131,3 +131,10 @@ def test_references_apart_must_be_a_url_or_headers(references):
 def test_the_mask_of_a_header_must_be_a_boolean():
     with pytest.raises(ConfigError, match=r"\.mask: must be true or false"):
         definition({"http": {"url": "https://shop/", "headers": {"Token": {"env": "A", "mask": "no"}}}})
+
+
+def test_text_that_a_later_unicode_has_added_is_accepted_on_every_python():
+    text = "a\U0001faff"
+    headers = {"X-Plain": text, "X-Secret": {"env": "KEY", "prefix": text}}
+    job = {"http": {"url": f"https://shop.example/{text}", "headers": headers}}
+    assert isinstance(apply(ClusterState(level=5), PutJob(definition(job)), 0), Done)
