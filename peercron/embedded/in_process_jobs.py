@@ -99,12 +99,12 @@ class _Attempt:
                 if not self.is_over:
                     self._output.write(text.encode(errors="backslashreplace"))
 
-    def finish_output(self) -> tuple[str, str]:
+    def finish_output(self, *, has_failed: bool) -> tuple[str, str]:
         """Close the output. Returns its tail, and why its file could not be written."""
         with self._lock:
             self.is_over = True
             self._output.finish()
-            return self._output.tail(), self._output.error
+            return self._output.tail(has_failed=has_failed), self._output.error
 
     def cancel(self, outcome: str, reason: str) -> None:
         if self.cancelled is None and self.run is not None:
@@ -298,7 +298,7 @@ class ApplicationJobs:
         self._end(attempt, ended)
 
     def _end(self, attempt: _Attempt, ended: Ended) -> None:
-        tail, error = attempt.finish_output()
+        tail, error = attempt.finish_output(has_failed=ended.outcome != "succeeded")
         # The node closes a connection with too long a message, and would get the same one on each new connection.
         reason = attempt.mask.text(ended.reason)[:REASON_CHARS_MAX]
         reason = reasons.with_warning(reason, f"output lost: {error}" if error else "")

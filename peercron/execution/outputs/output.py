@@ -1,7 +1,7 @@
 """The output of a command, in a file of limited size.
 
 The first part is written to the file as it comes. The last part is kept in memory and appended when the command ends.
-So even a job that writes gigabytes uses only OUTPUT_FILE_BYTES_MAX of disk and OUTPUT_END_BYTES_MAX of memory.
+So even a job that writes gigabytes uses only OUTPUT_FILE_BYTES_MAX of disk and twice OUTPUT_END_BYTES_MAX of memory.
 """
 
 from __future__ import annotations
@@ -10,18 +10,22 @@ import contextlib
 import os
 import re
 
+from peercron.core.error_lines import KEPT_MARK, SEARCHED_BYTES_MAX, find_error_line, shortened
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
 from peercron.execution.constants import OUTPUT_END_BYTES_MAX, OUTPUT_HEAD_BYTES_MAX
 from peercron.system.text.masking import PIECE_BYTES_MAX, Mask, MaskedStream
 
 #: If a tail is only part of the output, it begins with this line, which says how many earlier bytes are missing.
 _CUT_LINE = "... {} bytes before this ...\n"
-_CUT = re.compile(r"\.\.\. (\d+) bytes before this \.\.\.\n")
+#: If the error line of a failure is among these bytes, it follows.
+_CUT = re.compile(rf"\.\.\. (\d+) bytes before this \.\.\.\n(?:{re.escape(KEPT_MARK)}.*\n)?")
 _CUT_LINE_BYTES_MAX = len(_CUT_LINE.format(2**63))
 #: A tail should not start in the middle of a line. So up to this many bytes are skipped to reach the next line.
 _PARTIAL_LINE_BYTES_MAX = 256
 #: The second and later bytes of a UTF-8 character.
 _CONTINUATION = bytes(range(0x80, 0xC0))
+
+assert SEARCHED_BYTES_MAX <= OUTPUT_END_BYTES_MAX, "the error line is searched in bytes that follow each other"
 
 
 class Output:
@@ -71,7 +75,7 @@ class Output:
         head, rest = chunk[: self._head_room], chunk[self._head_room :]
         if head:
             self._head_room -= len(head)
-            self._head_tail = (self._head_tail + head)[-OUTPUT_TAIL_BYTES_MAX:]
+            self._head_tail = (self._head_tail + head)[-SEARCHED_BYTES_MAX:]
             self._write_file(head)
         if rest:
             joined = self._end + rest
@@ -92,10 +96,13 @@ class Output:
             os.close(self._file)
             self._file = None
 
-    def tail(self) -> str:
-        """Return the end of the output as text; see `text_tail`."""
-        kept = self._head_tail + self._end
-        return text_tail(kept, before=self._size - len(kept))
+    def tail(self, *, has_failed: bool = False) -> str:
+        """Return the end of the output as text; see `text_tail`. The tail of a failure always has the error line."""
+        kept = (self._head_tail + self._end)[-SEARCHED_BYTES_MAX:]
+        tail = text_tail(kept, before=self._size - len(kept))
+        if not has_failed or not split_tail(tail)[0]:
+            return tail
+        return _with_error_line(tail, kept.decode(errors="replace"), OUTPUT_TAIL_BYTES_MAX)
 
     def _mark_loss(self, file: int) -> None:
         """Put the note "the rest of the output is lost" at the end of the file.
@@ -162,17 +169,31 @@ def text_tail(data: bytes, before: int = 0, limit: int = OUTPUT_TAIL_BYTES_MAX) 
         start += (excess + 2) // 3
 
 
-def shorten_tail(tail: str, limit: int) -> str:
+def shorten_tail(tail: str, limit: int, *, has_failed: bool = False) -> str:
     """Cut off the beginning of a tail that `text_tail` made, so that the tail has at most `limit` bytes.
 
-    If the returned text is only part of the output, its first line says how many bytes are missing.
+    If the returned text is only part of the output, its first line says how many bytes are missing. The tail of a
+    failure keeps its error line.
     """
     before, rest = split_tail(tail)
-    return text_tail(rest.encode("utf-8", "replace"), before=before, limit=limit)
+    short = text_tail(rest.encode("utf-8", "replace"), before=before, limit=limit)
+    return _with_error_line(short, tail, limit) if has_failed and split_tail(short)[0] else short
+
+
+def _with_error_line(tail: str, output: str, limit: int) -> str:
+    """Return the cut tail of an output. If a stack trace or a clean-up has pushed out the error line, it is added."""
+    line = find_error_line(output).text
+    if not line or line == find_error_line(tail).text:
+        return tail
+    room = limit // 3
+    line = shortened(line, room * len(line) // len(line.encode(errors="replace")))
+    kept = (KEPT_MARK + line).encode(errors="replace")[: limit // 2].decode(errors="ignore") + "\n"
+    before, rest = split_tail(shorten_tail(tail, limit - len(kept.encode())))
+    return _CUT_LINE.format(before) + kept + rest
 
 
 def split_tail(tail: str) -> tuple[int, str]:
-    """Split off the first line "... N bytes before this ..." of a tail. Returns N and the rest of the tail.
+    """Split off the first line "... N bytes before this ..." of a tail. Returns N and the end of the output.
 
     If the tail has no such line, N is 0.
 

@@ -582,7 +582,7 @@ class Shepherd:
             "ended_at": self._ended_at,
             "failure": reason,
             "code": code,
-            "output_tail": self._output.tail(),
+            "output_tail": self._output.tail(has_failed=bool(self._failure or self._status or self._end_reason)),
             "output_lost": self._output.error,
             "left_behind": self._left_behind,
             "started_ms": self._started_ms if self._report_start_at < math.inf else None,

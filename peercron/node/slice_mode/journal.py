@@ -38,6 +38,7 @@ from peercron.formats.wire.slice_mode_journal import (
     pack_records,
     unpack_records,
 )
+from peercron.views.error_lines import FAILURES
 
 log = logging.getLogger(__name__)
 
@@ -133,7 +134,7 @@ class SliceJournal:
 
     def end(self, uid: str, entry: SliceEntry) -> None:
         """Record the result of a slot."""
-        tail = shorten_tail(entry.output_tail, SLICE_TAIL_BYTES_MAX)
+        tail = shorten_tail(entry.output_tail, SLICE_TAIL_BYTES_MAX, has_failed=entry.outcome in FAILURES)
         self._add(SlotEndRecord(uid, replace(entry, output_tail=tail)))
 
     def reported(self, uid: str, through_ms: int) -> None:

@@ -13,6 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from peercron.core.error_lines import find_error_line
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.execution import supervisor
@@ -119,6 +120,27 @@ def test_a_tail_that_is_cut_twice_counts_all_missing_bytes() -> None:
     assert len(short) <= 512
     assert (before + len(text), text[-7:]) == (len(data), "the end")
     assert shorten_tail("short\n", 512) == "short\n"
+
+
+@pytest.mark.parametrize("earlier", [0, 30_000, 400_000])
+@pytest.mark.parametrize("error", ["java.io.IOException: disk full", "FATAL: " + "ü" * 3_000 + " is locked"])
+def test_the_tail_of_a_failure_keeps_the_error_line_before_a_long_trace(
+    tmp_path: Path, earlier: int, error: str
+) -> None:
+    data = ("fine\n" * earlier + f"{error}\n" + "\tat a.B.c(B.java:1)\n" * 1_024 + "cleaning up\n").encode()
+    output = written(tmp_path / "out", data[:-30_000], data[-30_000:])
+    tail = output.tail(has_failed=True)
+    for text, limit in ((tail, OUTPUT_TAIL_BYTES_MAX), (shorten_tail(tail, 512, has_failed=True), 512)):
+        line, (before, end) = find_error_line(text), split_tail(text)
+        assert (line.text[:20], line.text[-10:], line.is_error) == (error[:20], error[-10:], True)
+        assert len(text.encode()) <= limit
+        assert end.encode() == data[before:]
+    assert error[:20] not in output.tail()
+
+
+def test_an_error_line_that_is_in_the_tail_is_not_repeated(tmp_path: Path) -> None:
+    output = written(tmp_path / "out", b"fine\n" * 1_000 + b"error: disk full\nbye\n")
+    assert output.tail(has_failed=True) == output.tail()
 
 
 def test_a_full_disk_is_named_at_the_end_of_what_was_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
