@@ -46,6 +46,9 @@ class Options:
     color: str = "auto"
     quiet: bool = False
     verbose: int = 0
+    #: The kinds and names of what the command was asked about, and whether it has found nothing. Both are for hints.
+    names: list[tuple[str, str]] = field(default_factory=list)
+    found_nothing: bool = False
     _zone: Zone | None = None
 
     @property

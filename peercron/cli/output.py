@@ -190,6 +190,7 @@ def print_table(options: Options, pages: Iterable[Sequence[R]], columns: Sequenc
     shown = [column for column in columns if options.output == "wide" or not column.wide]
     cells = ([[printable(column.text(row)) for column in shown] for row in rows] for rows in pages)
     first = next(filter(None, cells), [])
+    options.found_nothing = not first
     titled = [_with_zone(options, column, [row[n] for row in first]) for n, column in enumerate(shown)]
     if room := terminal_width(options):
         _print_fitted_table(options, chain([first], cells), titled, room)

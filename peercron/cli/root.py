@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from io import TextIOWrapper
 from typing import Any
 
 import click
 
-from peercron.cli.errors import FAILED, INTERRUPTED, OK, USAGE, exit_code, print_error
+from peercron.cli.errors import FAILED, INTERRUPTED, NOT_FOUND, OK, USAGE, exit_code, print_error
 from peercron.cli.lazy_commands import HELP_FLAGS, LazyCommand, LazyGroup, commands_of
 from peercron.cli.options import Options, common
 from peercron.errors import PeercronError
@@ -154,6 +155,8 @@ class RootGroup(LazyGroup):
             outcome = super().main(args, PROGRAM, complete_var, standalone_mode=False, obj=options, **extra)
             sys.stdout.flush()
             code = outcome if isinstance(outcome, int) else OK
+            if options.found_nothing:
+                _print_hints(options)
         except click.ClickException as error:
             error.show()
             code = error.exit_code
@@ -162,6 +165,8 @@ class RootGroup(LazyGroup):
         except PeercronError as error:
             print_error(error, options)
             code = exit_code(error)
+            if options.found_nothing or code == NOT_FOUND or error.code == "stale_token":
+                _print_hints(options)
         except UnicodeError as error:
             click.echo(
                 f"peercron: invalid UTF-8 in {_part_of_text(error)}; arguments and files must be UTF-8", err=True
@@ -173,6 +178,13 @@ class RootGroup(LazyGroup):
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             code = FAILED
         sys.exit(code)
+
+
+def _print_hints(options: Options) -> None:
+    from peercron.cli.name_hints import print_hints  # imported here, so that --help starts fast
+
+    with suppress(KeyboardInterrupt):  # the command is done, and keeps its exit code
+        print_hints(options)
 
 
 def _accept_all_characters() -> None:

@@ -8,6 +8,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
+from peercron.cli.name_hints import name_of
 from peercron.cli.options import options_of
 
 Command = TypeVar("Command", bound=Callable[..., Any])
@@ -29,6 +30,8 @@ LISTS: Final = MappingProxyType(
         "channel": ("/v1/channels", "channels", "name"),
     }
 )
+#: Command group -> what its arguments name.
+KINDS: Final = MappingProxyType({"job": "job", "flow": "flow", "run": "run", "queue": "queue", "lock": "lock"})
 #: Timeout for the request that gets the names. It is short, because the user waits at the prompt.
 TIMEOUT_S: Final = 1.0
 #: The shell gets at most this many names.
@@ -36,8 +39,16 @@ NAMES_MAX: Final = 500
 
 
 def named(*names: str, **more: Any) -> Callable[[Command], Command]:
-    """Declare an argument that names a job, a queue etc. The shell completes it if its command group is in LISTS."""
-    return click.argument(*names, shell_complete=complete_name, **more)
+    """Declare an argument that names a job, a queue etc. The shell completes it if its command group is in LISTS.
+
+    If its group is in KINDS, a name that is not found gets a hint. `callback=None` is for the name of something new.
+    """
+    return click.argument(*names, shell_complete=complete_name, **{"callback": _note_name, **more})
+
+
+def _note_name(ctx: click.Context, param: click.Parameter, value: Any) -> Any:
+    kind = KINDS.get(ctx.parent.info_name or "") if ctx.parent is not None else None
+    return value if kind is None else name_of(kind)(ctx, param, value)
 
 
 def complete_name(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:

@@ -70,6 +70,7 @@ def show(name: str) -> None:
     """Show the holders of a lock, and the queue of waiting owners."""
     options = options_of()
     row: LockView = options.get(lock_path(name))
+    options.found_nothing = not row["kind"]
     waiting = enumerate(row["line"], 1)
     lost = enumerate(row["lost"], 1)
     lines = [

@@ -165,6 +165,7 @@ def get(name: str, most: int, wait: float, visibility: float | None, ack: bool) 
     body = api.ReceiveBody(most, visibility=_milliseconds(visibility) or "0s", owner=f"{gethostname()}/cli")
     row = _receive(options, name, body, wait)
     if row["token"] is None:
+        options.found_nothing = True
         print_line(f"peercron: queue {name} has no item that is ready", err=True)
         return WAITED_TOO_LONG if wait else NOT_FOUND
     acked = False
@@ -290,6 +291,7 @@ def purge(name: str, yes: bool) -> None:
     options = options_of()
     confirm(f"delete all items of queue {name}?", yes=yes)
     row = options.call(api.PURGE, NoQuery(), _path(name))
+    options.found_nothing = not row["purged"]
     print_result(options, row, f"{counted(row['purged'], 'item')} deleted", name="queue")
 
 
@@ -308,7 +310,7 @@ def replay(name: str, most: int | None) -> None:
         moved += row["replayed"]
         if row["replayed"] < batch or moved == most:
             break
-    row["replayed"] = moved
+    row["replayed"], options.found_nothing = moved, not moved
     print_result(options, row, f"{counted(moved, 'item')} moved back", name="queue")
 
 

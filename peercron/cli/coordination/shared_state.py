@@ -11,6 +11,7 @@ from urllib.parse import quote
 import click
 
 from peercron.cli.errors import conflict_advice
+from peercron.cli.name_hints import name_of
 from peercron.cli.options import common, duration, options_of
 from peercron.cli.output import Column, print_data_line, print_pages, print_record, print_result
 from peercron.cli.pagination import pages
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
 _WRONG_REVISION = "the key was changed meanwhile: read it again, and retry with its new revision"
 _TTL_HELP = "Delete the key after this time, unless it is written again.  [default: never]"
 
+_key = click.argument("key", callback=name_of("key"))
+
 
 @click.group()
 def state() -> None:
@@ -38,7 +41,7 @@ def state() -> None:
 
 
 @state.command()
-@click.argument("key")
+@_key
 @common()
 def get(key: str) -> None:
     """Print the value of a key, byte for byte."""
@@ -50,7 +53,7 @@ def get(key: str) -> None:
 
 
 @click.command()
-@click.argument("key")
+@_key
 @click.argument("value", required=False)
 @click.option(
     "--if-revision", type=int, metavar="N", help="Write only if the key has revision N. A missing key has revision 0."
@@ -67,7 +70,7 @@ state.add_command(put, "put")
 
 
 @state.command()
-@click.argument("key")
+@_key
 @click.argument("revision", type=click.IntRange(0))
 @click.argument("value", required=False)
 @duration("--ttl", help=_TTL_HELP)
@@ -93,7 +96,7 @@ def _put(key: str, value: str | None, if_revision: int | None, ttl: float | None
 
 
 @state.command(context_settings={"ignore_unknown_options": True})
-@click.argument("key")
+@_key
 @click.argument("by", type=int, default=1)
 @duration("--ttl", help="If this command creates the key, delete it after this time.  [default: never]")
 @common()
@@ -113,7 +116,7 @@ def incr(key: str, by: int, ttl: float | None) -> None:
 
 
 @state.command()
-@click.argument("key")
+@_key
 @click.option("--if-revision", type=int, metavar="N", help="Delete the key only if it has this revision.")
 @common()
 def rm(key: str, if_revision: int | None) -> None:

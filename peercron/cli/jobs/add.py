@@ -42,7 +42,7 @@ Examples:
 
 A job has more settings than these options. Write them into a jobs.toml, and use `peercron apply`.""",
 )
-@named("name")
+@named("name", callback=None)
 @click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="[-- CMD…]")
 @click.option(
     "--schedule",
@@ -188,6 +188,7 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     try:
         answer = options.connection().request(method, path, definition)
     except Refused as error:
+        _note_missing_jobs(options, definition, error)
         if error.code != "conflict" or replace:
             raise
         raise Conflict(f'the job "{name}" exists already', error.index, "--replace replaces it") from None
@@ -213,6 +214,14 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     else:
         next_run = _next_run(slots["next"], options)
     print_message(options, f"{next_run}{try_it if by_hand else turns}")
+
+
+def _note_missing_jobs(options: Options, definition: dict[str, Any], error: Refused) -> None:
+    """Ask for hints about the jobs of --after that the error names."""
+    namespace = definition.get("namespace", "default")
+    keys = [each if "/" in each else f"{namespace}/{each}" for each in definition.get("after", ())]
+    options.names = [("job", key) for key in keys if key in error.message]
+    options.found_nothing = bool(options.names)
 
 
 def _next_run(slots: Sequence[Slot], options: Options) -> str:

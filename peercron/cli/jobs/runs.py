@@ -13,6 +13,7 @@ from peercron.cli.errors import OK
 from peercron.cli.instant_options import since_option
 from peercron.cli.jobs.run_shards import LABEL_WIDTH, cause_lines, shards, summary_lines, summary_of_large
 from peercron.cli.monitoring.history.ended_runs import bytes_text
+from peercron.cli.name_hints import GroupMistakenForCommand, name_of
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import (
     Column,
@@ -44,7 +45,7 @@ RUNS_LISTED: Final = 50
 NO_RUN: Final = frozenset({"skipped", "missed"})
 
 
-@click.group()
+@click.group(cls=GroupMistakenForCommand, for_job="job run", for_run="run show")
 def run() -> None:
     """Show, cancel and retry runs, and read their output.
 
@@ -56,7 +57,7 @@ run.add_command(shards)
 
 
 @run.command("list")
-@click.option("--job", "job_name", metavar="NAME", help="Only runs of this job.")
+@click.option("--job", "job_name", metavar="NAME", callback=name_of("job"), help="Only runs of this job.")
 @click.option(
     "--state",
     metavar="STATE[,STATE…]",

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, cast
 import click
 
 from peercron.cli.administration.completion import named
+from peercron.cli.name_hints import name_of
 from peercron.cli.options import Options, common, name_and_value, options_of
 from peercron.cli.output import in_zone, print_line, print_message, print_record, to_yaml
 from peercron.cli.resumed_streams import follow, read_rows
@@ -43,7 +44,12 @@ _HIDDEN_KEYS = ("id", "at", "kind", "what", "name", "reason_code")
     metavar="KIND",
     help="Only events of this kind, like job, run, member or audit (who changed what). Repeatable.",
 )
-@click.option("--name", default="", help="Only events about the job, node or other object with this name.")
+@click.option(
+    "--name",
+    default="",
+    callback=name_of("job"),
+    help="Only events about the job, node or other object with this name.",
+)
 @common()
 def events(following: bool, last: int | None, after: str | None, kinds: tuple[str, ...], name: str) -> None:
     """Show what has happened in the cluster.
@@ -57,8 +63,10 @@ def events(following: bool, last: int | None, after: str | None, kinds: tuple[st
     if after is None and (last is not None or following):
         start = {"last": str(LAST_DEFAULT if last is None else last)}
     rows = _follow(options, params, start) if following else _past(options, params | start)
+    options.found_nothing = True
     for event in rows:
         if "kind" in event:  # the other rows are positions of the stream
+            options.found_nothing = False
             _print_event(options, cast("EventView", event))
 
 

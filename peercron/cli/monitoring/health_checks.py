@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from peercron.cli.errors import DEGRADED, OK
+from peercron.cli.name_hints import name_of
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import Column, format_instant, in_zone, print_message, print_rows, short_name
 from peercron.cli.terminal.job_output import plain_reason
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@click.argument("job", required=False)
+@click.argument("job", required=False, callback=name_of("job"))
 @common()
 def health(job: str | None) -> int:
     """Show the results of the health checks of all jobs, or of JOB. Exit code 5 if a check does not pass."""
@@ -26,6 +27,7 @@ def health(job: str | None) -> int:
     if rows or not options.for_people:
         print_rows(options, rows, _columns(options), name="check")
     else:
+        options.found_nothing = True
         missing = f"job {job} has no checks" if job else "no job has checks"
         print_message(options, f"{missing}; add them with `checks` in jobs.toml")
     return OK if all(row["well"] for row in rows) else DEGRADED

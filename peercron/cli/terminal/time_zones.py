@@ -53,6 +53,8 @@ class Zone:
         ('2026-12-24 02:00:00 Europe/Berlin', '2026-10-25 02:30:00+01:00 Europe/Berlin')
         """
         at = self.local(instant)
+        if self.rules is not None and at.tzinfo is not self.rules:
+            return at.isoformat(" ", timespec)  # `local` could not convert it
         is_plain = at.tzinfo is self.rules and at.replace(fold=0).utcoffset() == at.replace(fold=1).utcoffset()
         return f"{(at.replace(tzinfo=None) if is_plain else at).isoformat(' ', timespec)} {self.name}"
 

@@ -12,6 +12,7 @@ from peercron.cli.administration.completion import named
 from peercron.cli.errors import Conflict
 from peercron.cli.instant_options import GivenTime, Time, since_option
 from peercron.cli.jobs.flows.find import find_flow, find_live_flow, is_slot, slot_argument, slot_text
+from peercron.cli.name_hints import name_of
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import (
     Column,
@@ -58,7 +59,9 @@ def flow() -> None:
 
 
 @flow.command("list")
-@click.option("--job", "job_name", metavar="NAME", help="Only flows in which this job takes part.")
+@click.option(
+    "--job", "job_name", metavar="NAME", callback=name_of("job"), help="Only flows in which this job takes part."
+)
 @click.option("--state", metavar="STATE[,STATE…]", help="Only flows in these states, like failed or failed,cancelled.")
 @since_option(help="Leave out flows that ended before this time. A duration like 8h, a time like 18:00, or a date.")
 @click.option("-n", "count", type=click.IntRange(1), default=50, help="Show at most N flows.  [default: 50]")

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from peercron.cli.errors import Conflict
 from peercron.cli.instant_options import GivenTime, now
+from peercron.cli.name_hints import RUN_ID
 from peercron.cli.options import Options
 from peercron.cli.output import short_name
 from peercron.cli.pagination import pages
@@ -23,8 +24,6 @@ if TYPE_CHECKING:
     from peercron.formats.api.jobs import JobView
 
 
-#: The id of a flow is the id of its first run. It looks like 1f/1766019600000, or 1f/m512 if no slot started the run.
-_ID = re.compile(r"[0-9a-f]{1,16}(-[0-9]{1,6})?/([me][0-9]+|[0-9]{9,})(-[0-9]+)?")
 #: A message lists at most this many slots.
 SLOTS_NAMED = 5
 
@@ -41,7 +40,7 @@ def find_flow(options: Options, name: str, slot: GivenTime | None, *, state: str
 
 
 def _find(options: Options, name: str, slot: str | None, state: str) -> FlowView:
-    if _ID.fullmatch(name) and slot is None:
+    if RUN_ID.fullmatch(name) and slot is None:
         row: FlowView = options.get(flow_path(name))
         return row
     found = next((row for row in _flows_of(options, name, state) if slot is None or is_slot(row, slot)), None)

@@ -8,6 +8,7 @@ import click
 
 from peercron.cli.errors import DEGRADED, NOT_FOUND, OK
 from peercron.cli.instant_options import since_option
+from peercron.cli.name_hints import GroupMistakenForCommand, name_of
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, format_instant, print_line, print_rows, short_name, terminal_width
 from peercron.cli.terminal.job_output import plain_reason
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from peercron.formats.api.history import FoundLine, FoundLines
 
 
-@click.group()
+@click.group(cls=GroupMistakenForCommand, for_job="job logs", for_run="run logs")
 def logs() -> None:
     """Search the output of runs. `peercron job logs NAME` prints the output of a job's newest run."""
 
@@ -24,7 +25,12 @@ def logs() -> None:
 @logs.command()
 @click.argument("text")
 @since_option(help="How far back to search: a duration like 8h, a time like 18:00, or a date.  [default: 24h]")
-@click.option("--job", metavar="NAME", help="Only jobs with this name. In 'etl-*' the * stands for any text.")
+@click.option(
+    "--job",
+    metavar="NAME",
+    callback=name_of("job"),
+    help="Only jobs with this name. In 'etl-*' the * stands for any text.",
+)
 @click.option(
     "-n", "--count", type=click.IntRange(1, 1_000), default=100, help="Print at most this many lines.  [default: 100]"
 )
@@ -49,6 +55,7 @@ def grep(text: str, since: str | None, job: str | None, count: int) -> int:
     if answer["lines"] or not options.for_people:
         print_rows(options, answer["lines"], columns, name="run")
     else:
+        options.found_nothing = True
         print_line("no output has this text", err=True)
     if answer["more"]:
         print_line("More lines match; print more with --count.", err=True)
