@@ -14,9 +14,12 @@ import json
 import os
 import socket
 import sys
+from contextlib import ExitStack
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 from typing import Final
+
+from peercron.system.host.atomic_files import atomic_file
 
 DEFAULT_FOLDER: Final = "peercron-data"
 SOCKET, START_LOCK, RECORD, STDERR = "node.sock", "node.start", "node.json", "node.stderr"
@@ -58,18 +61,14 @@ def write_record(folder: Path, record: NodeRecord, *, serves: bool) -> int:
     """Replace the record durably. If `serves`, its URLs count as usable until the returned descriptor is closed."""
     import fcntl
 
-    unfinished = folder / f"{RECORD}.new"
-    descriptor = os.open(unfinished, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o644)
-    try:
-        with open(descriptor, "w", encoding="utf-8", closefd=False) as file:
-            json.dump(asdict(record), file, indent=1)
-        os.fsync(descriptor)
-        if serves:
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-        os.replace(unfinished, folder / RECORD)
-    except OSError:
-        os.close(descriptor)
-        raise
+    with ExitStack() as undo:
+        with atomic_file(folder / RECORD, mode=0o644, durable=True) as file:
+            file.write(json.dumps(asdict(record), indent=1).encode())
+            descriptor = os.dup(file.fileno())
+            undo.callback(os.close, descriptor)
+            if serves:  # before the file has its name, so that no reader finds it unlocked
+                fcntl.flock(descriptor, fcntl.LOCK_EX)
+        undo.pop_all()
     return descriptor
 
 

@@ -13,8 +13,6 @@ token.
 
 from __future__ import annotations
 
-import os
-import secrets
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
@@ -26,6 +24,7 @@ from peercron.errors import ConfigError, Problem
 from peercron.formats.api.credentials import digest_of, founding_token
 from peercron.formats.wire.untyped_msgpack import unpack
 from peercron.node.data_dir import DataDir, Identity, cluster_name
+from peercron.system.host.atomic_files import atomic_file
 
 NAME: Final = "first"
 #: Name of the marker file in the data directory. The file contains the time of the node's first start (UTC, in ms).
@@ -91,17 +90,13 @@ def _write(path: Path, token: str) -> None:
 
     The file may exist already, for example if founders on one host share it. Then it must contain the same token.
     """
-    unfinished = path.with_name(f"{path.name}.{secrets.token_hex(4)}")
     try:
-        with open(unfinished, "x", encoding="ascii", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
-            file.write(f"{token}\n")
         try:
-            os.link(unfinished, path)
+            with atomic_file(path, shared_folder=True, overwrite=False) as file:
+                file.write(f"{token}\n".encode("ascii"))
         except FileExistsError:
             if path.read_text(encoding="utf-8", errors="replace").strip() != token:
                 message = f"{path} contains something other than the first token of this cluster; remove the file"
                 raise ConfigError([Problem("--first-token", message)]) from None
-        finally:
-            unfinished.unlink()
     except OSError as error:
         raise ConfigError([Problem("--first-token", f"cannot write {path}: {error.strerror}")]) from None

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from peercron.execution.constants import OUTPUT_FILES_MAX
-from peercron.execution.outputs.copies import write_whole
 from peercron.execution.process_attempts import file_stem
 from peercron.execution.reconciler.interfaces import Key
+from peercron.system.host.atomic_files import write_atomically
 
 log = logging.getLogger(__name__)
 
@@ -68,7 +68,7 @@ class UnsentOutputs:
             self.drop(next(iter(self.all)))
         try:
             self._folder.mkdir(mode=0o700, exist_ok=True)
-            write_whole(self._path(unsent.key), json.dumps(asdict(unsent)).encode())
+            write_atomically(self._path(unsent.key), json.dumps(asdict(unsent)).encode())
         except OSError as error:
             log.info("unsent_output_not_noted", extra={"reason": str(error)})
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -18,6 +16,7 @@ from peercron.cli.progress import format_size, with_progress
 from peercron.core.limits import RESTORE_BYTES_MAX
 from peercron.errors import PeercronError, Refused
 from peercron.formats.wire.snapshot_file import Header, SnapshotFileReader
+from peercron.system.host.atomic_files import atomic_file
 from peercron.system.host.file_status import exists
 from peercron.units import counted
 
@@ -51,21 +50,14 @@ def save(file: Path, force: bool) -> None:
     options = options_of()
     if exists(file) and not force:
         raise PeercronError(f"cannot write {file}: it exists; --force overwrites it")
-    temporary = file.with_name(f".{file.name}.{os.getpid()}.new")
     try:
-        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as written:
+        with atomic_file(file, durable=True, shared_folder=True) as written:
             pieces = options.connection().stream(PATH, params=options.read_params, silence_s=SILENCE_S)
             written.writelines(with_progress(pieces, "saving"))
             written.flush()
-            os.fsync(written.fileno())
-        header = _verify(temporary)
-        os.replace(temporary, file)
-        _sync_directory(file.parent)
+            header = _verify(Path(written.name))
     except OSError as error:
         raise PeercronError(f"cannot write {file}: {error.strerror}") from None
-    finally:
-        with suppress(OSError):
-            temporary.unlink()
     _print_header(options, file, header)
     if file.stat().st_size > RESTORE_BYTES_MAX:
         limit = format_size(RESTORE_BYTES_MAX)
@@ -159,14 +151,3 @@ def _pieces(file: Path) -> Iterator[bytes]:
     with file.open("rb") as source:
         while piece := source.read(PIECE_BYTES):
             yield piece
-
-
-def _sync_directory(directory: Path) -> None:
-    """Sync the directory: without this a renamed file may be gone after a power failure."""
-    if not hasattr(os, "O_DIRECTORY"):  # Windows cannot open a directory
-        return
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -19,8 +19,8 @@ from peercron.alerts.mail import mail_settings
 from peercron.alerts.output_mail import letter_of, try_mail
 from peercron.clock import Clock
 from peercron.core.names import short_name
-from peercron.execution.outputs.copies import write_whole
 from peercron.node.port import NodePort
+from peercron.system.host.atomic_files import write_atomically
 from peercron.units import span
 from peercron.views.doctor.finding import Finding, warning
 
@@ -72,7 +72,7 @@ class OutputMailer:
     def _forget_all_but(self, names: Collection[str]) -> None:
         self._lines, self._new_lines = {name: mark for name, mark in self._lines.items() if name in names}, 0
         self._deferred = {name: left for name, left in self._deferred.items() if name in names}
-        write_whole(self._path, "".join([f"{mark}{name}\n" for name, mark in self._lines.items()]).encode())
+        write_atomically(self._path, "".join([f"{mark}{name}\n" for name, mark in self._lines.items()]).encode())
 
     def _note(self, name: str, mark: str) -> None:
         """Record in the file whether an output was mailed (MAILED) or still waits (WAITS)."""

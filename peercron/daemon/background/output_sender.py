@@ -23,10 +23,11 @@ from peercron.core.model.members import Member, Role
 from peercron.core.queries.runs import find_run
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.daemon.background.output_mailer import OutputMailer
-from peercron.execution.outputs.copies import archive_path, write_whole
+from peercron.execution.outputs.copies import archive_path
 from peercron.execution.outputs.search import attempt_of
 from peercron.formats.api.credentials import root_credential
 from peercron.node.port import NodePort
+from peercron.system.host.atomic_files import write_atomically
 from peercron.system.net.tls.certificates import NodeCertificates
 
 log = logging.getLogger(__name__)
@@ -189,4 +190,4 @@ class OutputSender:
 
 def _write_to_archive(path: Path, data: bytes) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    write_whole(path, data)
+    write_atomically(path, data)

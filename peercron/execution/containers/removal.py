@@ -24,6 +24,7 @@ from peercron.execution.constants import (
     REMOVAL_S_MAX,
 )
 from peercron.execution.containers.engine import Engine, EngineError, after, error_in
+from peercron.system.host.atomic_files import write_atomically
 
 SUFFIX: Final = ".container"
 #: The stages of a container. Only in the stage STARTED can it be running.
@@ -47,9 +48,7 @@ def client_folder(path: str) -> str:
 
 def write_record(path: str, record: ContainerRecord) -> None:
     """Replace the record in one step. Raises OSError."""
-    with open(os.open(f"{path}.new", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
-        json.dump(record, file)
-    os.replace(f"{path}.new", path)
+    write_atomically(Path(path), json.dumps(record).encode())
 
 
 def remove_recorded(path: str, within_s: float = REMOVAL_S_MAX) -> str:

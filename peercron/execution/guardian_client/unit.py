@@ -18,6 +18,7 @@ from peercron.errors import ConfigError, Problem
 from peercron.execution.constants import GUARDIAN_START_S
 from peercron.execution.guardian.protocol import encode
 from peercron.execution.interfaces import ExecutionConfig
+from peercron.system.host.atomic_files import write_atomically
 from peercron.system.host.file_status import exists, is_dir
 from peercron.system.host.references import SECRET_BYTES_MAX
 
@@ -138,9 +139,8 @@ def _readable_ca(config: ExecutionConfig) -> Path | None:
     if config.ca is None or not folder or not config.ca.is_relative_to(folder):
         return config.ca
     copy = config.data_dir / "ca-for-jobs.pem"
-    temporary = copy.with_suffix(".new")  # jobs of an earlier start may be reading the copy
-    temporary.write_bytes(config.ca.read_bytes())
-    return temporary.replace(copy)
+    write_atomically(copy, config.ca.read_bytes(), mode=0o666)  # jobs of an earlier start may be reading the copy
+    return copy
 
 
 def read_credentials() -> dict[str, str]:

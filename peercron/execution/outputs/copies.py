@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import zlib
 from datetime import UTC, datetime
@@ -12,6 +11,7 @@ from peercron.core.model.runs import Run
 from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX, OUTPUT_FILES_MAX
 from peercron.execution.outputs.retention import prune
 from peercron.execution.process_attempts import file_stem
+from peercron.system.host.atomic_files import write_atomically
 from peercron.system.host.file_status import is_file
 
 #: Names of output files, as `file_stem` makes them.
@@ -50,7 +50,7 @@ class OutputCopies:
             raise ValueError("the name in the URL is not the name of an output")
         check_copy(data)
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_whole(self.folder / f"{name}{SUFFIX}", data)
+        write_atomically(self.folder / f"{name}{SUFFIX}", data)
         self._added += 1
         if self._added % PRUNE_EVERY == 0:
             prune(self.folder, keep=(), files_max=OUTPUT_FILES_MAX, bytes_max=self._bytes_max)
@@ -76,19 +76,3 @@ def archive_path(archive: Path, run: Run, token: int) -> Path:
     """
     slot = datetime.fromtimestamp(run.slot_ms / 1_000, UTC).strftime("%Y-%m-%dT%H%M%SZ")
     return archive / run.job_key / f"{slot}-{token}.log{SUFFIX}"
-
-
-def write_whole(path: Path, data: bytes) -> None:
-    """Write a file atomically, readable only by its owner.
-
-    The data goes to a temporary file, which is renamed when it is complete, or removed after an error.
-    """
-    part = path.with_name(f"{path.name}.part")
-    descriptor = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-    try:
-        with open(descriptor, "wb") as file:
-            file.write(data)
-        part.rename(path)
-    except OSError:
-        part.unlink(missing_ok=True)
-        raise

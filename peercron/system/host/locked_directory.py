@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from peercron.errors import DataDirError
+from peercron.system.host.atomic_files import write_atomically
 from peercron.system.host.full_disk_errors import disk_full
 from peercron.system.host.machine import machine_identity
 
@@ -98,18 +99,8 @@ class LockedDirectory:
 
     def _store(self, text: str, name: str) -> None:
         """Write a file atomically and durably. Only its owner can read it."""
-        unfinished = self.path / f"{name}.new"
         try:
-            with open(unfinished, "w", encoding="utf-8", opener=_private) as file:
-                file.write(text)
-                file.flush()
-                os.fsync(file.fileno())
-            os.replace(unfinished, self.path / name)
-            folder = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
-            try:
-                os.fsync(folder)
-            finally:
-                os.close(folder)
+            write_atomically(self.path / name, text.encode(), durable=True)
         except OSError as error:
             cannot = DataDirError(f"{self.path} cannot be written: {error.strerror}")
             raise disk_full(error, self.path) or cannot from error
@@ -133,7 +124,3 @@ def _take_lock(descriptor: int) -> None:
             threading.Event().wait(LOCK_PAUSE_S)
         else:
             return
-
-
-def _private(path: str, flags: int) -> int:
-    return os.open(path, flags, 0o600)

@@ -11,7 +11,7 @@ import pytest
 
 from peercron.core.model.runs import Run, RunState
 from peercron.execution.outputs import copies as output_copies
-from peercron.execution.outputs.copies import OutputCopies, archive_path, write_whole
+from peercron.execution.outputs.copies import OutputCopies, archive_path
 
 
 def test_a_copy_is_found_by_its_attempt_and_only_its_owner_can_read_it(tmp_path: Path) -> None:
@@ -58,10 +58,3 @@ def test_a_copy_has_a_maximum_size(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         with pytest.raises(ValueError, match="complete, and at most 10 bytes"):
             copies.add("6-r%2F1.log", data)
     assert copies.path("r/1", 6) is None
-
-
-def test_a_file_that_cannot_be_completed_leaves_nothing_behind(tmp_path: Path) -> None:
-    (tmp_path / "a.gz").mkdir()
-    with pytest.raises(IsADirectoryError):
-        write_whole(tmp_path / "a.gz", b"data")
-    assert [path.name for path in tmp_path.iterdir()] == ["a.gz"]

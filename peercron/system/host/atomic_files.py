@@ -1,0 +1,67 @@
+"""Writes files so that a reader sees the old content or the new, and never a part. The guardian imports this module."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import BinaryIO, Final
+
+#: Only the owner can read the file.
+PRIVATE: Final = 0o600
+
+
+@contextmanager
+def atomic_file(
+    path: Path, *, mode: int = PRIVATE, durable: bool = False, shared_folder: bool = False, overwrite: bool = True
+) -> Iterator[BinaryIO]:
+    """Open a temporary file, which gets the name `path` when the block ends. After an error, it is removed.
+
+    Args:
+        path: the name of the complete file.
+        mode: the permissions of the file, from its first byte on. The umask applies.
+        durable: sync the file before it gets its name, and the folder after that. It then survives a power failure.
+        shared_folder: other processes may write there too, so the temporary file must be new. Otherwise it has a fixed
+            name, so that the next write replaces what a crash has left.
+        overwrite: replace a file that exists. Otherwise raise FileExistsError, and leave that file as it is.
+
+    Raises:
+        OSError: the file cannot be written.
+    """
+    temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}.new" if shared_folder else f"{path.name}.new")
+    file = open(temporary, "xb" if shared_folder else "wb", opener=lambda name, flags: os.open(name, flags, mode))  # noqa: SIM115 - a file that we could not create must not be removed
+    try:
+        with file:
+            yield file
+            if durable:
+                file.flush()
+                os.fsync(file.fileno())
+        if overwrite:
+            os.replace(temporary, path)
+        else:
+            os.link(temporary, path)
+    except BaseException:
+        with suppress(OSError):
+            temporary.unlink()
+        raise
+    if not overwrite:
+        temporary.unlink()
+    if durable:
+        _sync_folder(path.parent)
+
+
+def write_atomically(path: Path, data: bytes, *, mode: int = PRIVATE, durable: bool = False) -> None:
+    """Replace the content of a file in a folder of this process; see `atomic_file`. Raises OSError."""
+    with atomic_file(path, mode=mode, durable=durable) as file:
+        file.write(data)
+
+
+def _sync_folder(folder: Path) -> None:
+    if not hasattr(os, "O_DIRECTORY"):  # Windows cannot open a folder
+        return
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
