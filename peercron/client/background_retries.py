@@ -8,6 +8,7 @@ from typing import Final
 
 from peercron.client.leases import TRANSIENT
 from peercron.errors import PeercronError
+from peercron.system.background_tasks import Tasks
 
 #: Pause between two attempts when no node could take the request.
 RETRY_PAUSE_S: Final = 0.5
@@ -21,22 +22,19 @@ class UnfinishedRequests:
     """Retries requests until a node has answered, or until the client is closed."""
 
     def __init__(self) -> None:
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = Tasks()
         #: The requests to send when the client is closed. The key is the owner of the request, such as a Lock.
         self._at_close: dict[object, SendRequest] = {}
 
     def add(self, send: SendRequest) -> None:
         """Send the request now, and again until a node answers. A refusal also ends the retries."""
-        task = asyncio.get_running_loop().create_task(_send_until_answered(send))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.start(_send_until_answered(send))
 
     def finish(self, request: asyncio.Task[None], send: SendRequest) -> None:
         """Let a request in flight finish in the background. If it gets no answer, call `send` until a node answers."""
-        self._tasks.add(request)
+        self._tasks.keep(request)
 
         def send_again(request: asyncio.Task[None]) -> None:
-            self._tasks.discard(request)
             if not request.cancelled() and isinstance(request.exception(), TRANSIENT):
                 self.add(send)
 
@@ -56,11 +54,8 @@ class UnfinishedRequests:
         """
         at_close, self._at_close = self._at_close, {}
         await asyncio.gather(*[_is_answered(send) for send in at_close.values()])
-        if self._tasks:
-            await asyncio.wait(self._tasks, timeout=CLOSE_TIMEOUT_S)
-        for task in tuple(self._tasks):
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._tasks.wait(CLOSE_TIMEOUT_S)
+        await self._tasks.close()
 
 
 async def _send_until_answered(send: SendRequest) -> None:

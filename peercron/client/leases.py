@@ -9,6 +9,7 @@ from typing import Final
 
 from peercron.clock import Clock, LeaseClock
 from peercron.errors import Busy, LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Unreachable
+from peercron.system.background_tasks import start_task
 
 #: Errors after which a request is sent again, because the cluster has neither confirmed nor refused it.
 TRANSIENT: Final = (Unreachable, NoLeader, Busy, OutcomeUnknown)
@@ -149,7 +150,7 @@ class RenewedLease(Lease):
         self._ttl_s, self._renew = grant.ttl_s, renew
         self._clock = clock or LeaseClock()
         self._expires_at_s = grant.sent_s + grant.ttl_s
-        self._renewal = asyncio.get_running_loop().create_task(self._renew_until_lost())
+        self._renewal = start_task(self._renew_until_lost())
 
     @property
     def held(self) -> bool:

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final, Protocol
 
 from peercron.consensus.peer_connection import PeerConnection
+from peercron.system.background_tasks import start_task
 
 Address = tuple[str, int]
 
@@ -64,7 +65,7 @@ class Dialer:
                 peer, address = target
                 last_peer = last_peers.get(address, "")
                 work = self._discover(address, last_peer) if peer is None else self._keep_connected(peer, address)
-                self._tasks[target] = asyncio.get_running_loop().create_task(work)
+                self._tasks[target] = start_task(work)
 
     async def _keep_connected(self, peer: str, address: Address) -> None:
         first = self._pool.me > peer

@@ -23,6 +23,7 @@ from peercron.consensus.tcp_connect import connect
 from peercron.errors import PeerRejected
 from peercron.formats.wire.frames import Claim, Credentials
 from peercron.formats.wire.untyped_msgpack import pack
+from peercron.system.background_tasks import start_task
 from peercron.system.net.acceptor import Acceptor
 from peercron.system.net.address import join_address, split_address
 from peercron.system.net.tls.certificates import NodeCertificates
@@ -128,7 +129,7 @@ class Transport:
             OSError: the address is not available.
         """
         await self.listen(host, port)
-        self._keep_alive = asyncio.get_running_loop().create_task(self._check_connections())
+        self._keep_alive = start_task(self._check_connections())
         self._dialer.set_targets(self._peers, self._hints)
 
     async def listen(self, host: str, port: int) -> None:
@@ -363,7 +364,7 @@ class Transport:
         """Answer a guest's question. The guest must wait for the answer before it asks another one."""
         if self._guests[connection] is not None:
             raise ProtocolError("a guest sent a second question before the first was answered")
-        self._guests[connection] = asyncio.get_running_loop().create_task(self._answer(connection, request))
+        self._guests[connection] = start_task(self._answer(connection, request))
 
     async def _answer(self, connection: PeerConnection, request: Any) -> None:
         assert self._admission is not None

@@ -53,7 +53,7 @@ from peercron.node.data_dir import REJOIN_ADVICE
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.own_membership import FINAL
 from peercron.node.membership.rejoin import prepare_rejoin
-from peercron.node.node import log_failure
+from peercron.system.background_tasks import Tasks, start_task
 from peercron.system.config.settings import OPEN_HTTP, Settings
 from peercron.system.host.full_disk_errors import disk_full
 from peercron.system.host.open_files_limit import raise_soft_limit
@@ -144,7 +144,7 @@ async def run_until_stopped(
         certificates = NodeCertificates.of(settings)
         if certificates is not None:
             signals.handlers[signal.SIGHUP] = partial(_reload, certificates, received)
-            renewal = asyncio.create_task(certificates.watch())
+            renewal = start_task(certificates.watch())
         return await _start_and_run(settings, certificates, received, reporter, host)
     except ConfigError as error:
         return _exit(error, USAGE)
@@ -242,17 +242,16 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
         _reload_modules(api, received.reloading),
         *([host.serve(running)] if host is not None else []),
     ]
-    tasks = [asyncio.get_running_loop().create_task(duty) for duty in duties]
-    for task in tasks:
-        task.add_done_callback(log_failure)
+    tasks = Tasks()
+    for duty in duties:
+        tasks.start(duty)
     await _unless(received.stopping, _ended(node, replica))
     failure = _failure(node, was_stopped=received.stopping.is_set())
     node.hurry = received.hurrying
     if not replica.recovers:
         reporter.stop(settings.stop_wait_ms / 1000)
     log.info("node_stopping", extra={"node": api.name})
-    for task in tasks:
-        task.cancel()
+    tasks.cancel()
     await _stop(running, received)
     await background.close()
     long_turns.stop()

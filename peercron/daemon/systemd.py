@@ -10,6 +10,8 @@ import os
 import socket
 from typing import TYPE_CHECKING, Final
 
+from peercron.system.background_tasks import start_task
+
 if TYPE_CHECKING:  # a worker must not load the node's modules
     from peercron.node import NodeApi
 
@@ -66,7 +68,7 @@ class SystemdReporter:
         self._reporting: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        self._reporting = asyncio.get_running_loop().create_task(self._report())
+        self._reporting = start_task(self._report())
 
     def stop(self, wait_s: float = 0.0) -> None:
         """Report that the node is stopping, which also turns the watchdog off. Further calls have no effect.

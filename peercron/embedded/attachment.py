@@ -17,6 +17,7 @@ from peercron.embedded.node_socket import LINE_BYTES_MAX
 from peercron.embedded.node_spec import NodeSpec
 from peercron.execution.attached import messages
 from peercron.execution.attached.messages import Message
+from peercron.system.background_tasks import start_task
 
 #: Pause between two tries to connect to a node or to start one, and the longer pause after an error.
 POLL_S, RETRY_S = 0.05, 1.0
@@ -70,7 +71,7 @@ class Attachment:
         self._starter.prepare_folder()
         connection = self._connect()
         self._application.is_attached = True
-        self._task = asyncio.create_task(self._stay_attached(connection))
+        self._task = start_task(self._stay_attached(connection))
         with suppress(TimeoutError):
             async with asyncio.timeout(ADDRESS_S):
                 await self._answered.wait()

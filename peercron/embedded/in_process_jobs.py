@@ -28,6 +28,7 @@ from peercron.execution.constants import REASON_CHARS_MAX
 from peercron.execution.job_classes.work import result_of
 from peercron.execution.outputs.output import Output
 from peercron.jobs.cluster_client import ClusterClient, context_from
+from peercron.system.background_tasks import Tasks, start_task
 from peercron.system.text.exception_json import exception_json
 from peercron.system.text.masking import NO_MASK
 
@@ -121,14 +122,14 @@ class ApplicationJobs:
         self._declaration: Declaration | None = None
         self._connection: Callable[[Message], None] | None = None
         self._attempts: dict[str, _Attempt] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = Tasks()
         self._loading: asyncio.Task[None] | None = None
         self._node_away: asyncio.TimerHandle | None = None
         self._is_leaving = False
 
     async def start(self) -> None:
         """Begin to load the modules. This does not wait for them, because one of them may be the caller."""
-        self._loading = asyncio.create_task(self._load())
+        self._loading = start_task(self._load())
 
     def connected(self, send: Callable[[Message], None]) -> None:
         """Use a new connection to the node."""
@@ -175,11 +176,9 @@ class ApplicationJobs:
             if pending is not None:
                 pending.cancel()
         try:
-            if self._tasks:
-                await asyncio.wait(self._tasks, timeout=wait_s)
+            await self._tasks.wait(wait_s)
             self._cancel_all(reasons.APPLICATION_STOPPED)
-            if self._tasks:
-                await asyncio.wait(self._tasks, timeout=CANCEL_S)
+            await self._tasks.wait(CANCEL_S)
             for _ in range(round(FORGET_S / POLL_S)):
                 if self._connection is None or not any(each.is_over for each in self._attempts.values()):
                     break
@@ -251,9 +250,7 @@ class ApplicationJobs:
         started_ms = SystemClock().wall_ms()
         self._report(attempt, messages.Begun(attempt.key, started_ms))
         attempt.run = self._runner.start(kind, context, attempt.write, tuple(launch.get("success_codes", ())))
-        task = asyncio.create_task(self._finish(attempt, attempt.run, client, work, started_ms))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.start(self._finish(attempt, attempt.run, client, work, started_ms))
 
     def _refusal(self, attempt: _Attempt, message: messages.Run) -> tuple[str, str] | None:
         """Lock the attempt's record. Returns an outcome and a reason if the attempt cannot start here."""

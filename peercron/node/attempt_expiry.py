@@ -12,6 +12,7 @@ from peercron.core.commands.runs import ExpireAttempt
 from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.errors import ProposalError
 from peercron.node.proposals import Submit
+from peercron.system.background_tasks import start_task
 
 log = logging.getLogger(__name__)
 
@@ -53,7 +54,7 @@ class AttemptExpiry:
         """Propose the loss of each watched attempt whose time is over."""
         for attempt in self._leases.expired(now_s):
             if attempt not in self._expiring and len(self._expiring) < EXPIRING_MAX:
-                self._expiring[attempt] = asyncio.get_running_loop().create_task(self._expire(attempt))
+                self._expiring[attempt] = start_task(self._expire(attempt))
 
     def close(self) -> None:
         for task in self._expiring.values():

@@ -43,6 +43,7 @@ from peercron.node.history.limits import (
     WAITING_MAX,
 )
 from peercron.node.history.queries import gaps
+from peercron.system.background_tasks import Tasks
 from peercron.system.host.file_status import exists
 from peercron.system.host.full_disk_errors import free_space
 
@@ -105,14 +106,17 @@ class History:
         self._closing = threading.Event()
         self._writer = ThreadPoolExecutor(1, "history")
         self._questions = asyncio.Semaphore(QUESTIONS_MAX)
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks = Tasks()
+        self._is_started = False
         if file is not None:
             machine.state.unwritten = []
 
     def start(self) -> None:
         """Start the tasks that write the rows and check the file."""
         if self._file is not None:
-            self._tasks = [asyncio.create_task(work(self._file)) for work in (self._keep_writing, self._keep_checking)]
+            self._is_started = True
+            self._tasks.start(self._keep_writing(self._file))
+            self._tasks.start(self._keep_checking(self._file))
 
     def after_turn(self) -> None:
         """Take the new rows from the state. Called after each turn of the consensus loop."""
@@ -201,14 +205,13 @@ class History:
 
     async def close(self) -> None:
         """Write the last rows, and close the file."""
-        if self._tasks and self._file is not None:
+        if self._is_started and self._file is not None:
             await self._settle(self._taken)
             self._closing.set()
-            for task in self._tasks:
-                task.cancel()
-            await asyncio.wait(self._tasks)
+            self._tasks.cancel()
+            await self._tasks.wait()
             await asyncio.get_running_loop().run_in_executor(self._writer, self._file.close)
-            self._tasks = []
+            self._is_started = False
         self._writer.shutdown(wait=False)
 
     async def _settle(self, taken: int) -> None:

@@ -14,6 +14,7 @@ from typing import Any, Final
 from peercron.clock import Clock
 from peercron.consensus.driver import Driver
 from peercron.errors import NoLeader, OutcomeUnknown, ProposalError, Refused
+from peercron.system.background_tasks import Tasks
 
 log = logging.getLogger(__name__)
 
@@ -38,7 +39,7 @@ class LeaderRequests:
         self._handlers: dict[str, Handler] = {}
         self._pending: dict[int, asyncio.Future[Any]] = {}
         self._number = 0
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = Tasks()
 
     def handle(self, request: str, handler: Handler) -> None:
         """Register the handler for a kind of request. The handler must raise NoLeader if this node does not lead."""
@@ -76,9 +77,7 @@ class LeaderRequests:
         if kind == "ask":
             number, request, argument = body
             if len(self._tasks) < HANDLED_MAX:
-                task = asyncio.get_running_loop().create_task(self._answer(peer, number, request, argument))
-                self._tasks.add(task)
-                task.add_done_callback(self._tasks.discard)
+                self._tasks.start(self._answer(peer, number, request, argument))
             return
         number, code, detail, value = body
         future = self._pending.get(number)
@@ -90,8 +89,7 @@ class LeaderRequests:
             future.set_exception(NoLeader(detail) if code == NoLeader.code else Refused(code, detail))
 
     def close(self) -> None:
-        for task in self._tasks:
-            task.cancel()
+        self._tasks.cancel()
 
     async def _ask_once(self, request: str, body: Any) -> Any:
         replica = self._driver.replica

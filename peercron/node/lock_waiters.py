@@ -18,6 +18,7 @@ from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refus
 from peercron.node.commit import TIMEOUT_S, propose
 from peercron.node.disconnects import ClientDisconnected, DisconnectMonitor, IsAbandoned
 from peercron.node.port import NodePort
+from peercron.system.background_tasks import Tasks
 
 #: How long a waiter keeps its place after its client has disconnected. Within this time, the client can send the
 #: request again, to any node. The cluster recognizes the request by its field `request` or its Idempotency-Key. If the
@@ -224,17 +225,14 @@ class AbandonedWaiters:
 
     def __init__(self, node: NodePort) -> None:
         self._node = node
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = Tasks()
 
     def remove(self, command: ForsakeLock) -> None:
         """Remove a waiter in the background, unless its client has sent the request again in the meantime."""
-        task = asyncio.get_running_loop().create_task(self._remove(command))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.start(self._remove(command))
 
     def close(self) -> None:
-        for task in self._tasks:
-            task.cancel()
+        self._tasks.cancel()
 
     async def _remove(self, command: ForsakeLock) -> None:
         for _ in range(TRIES_MAX):

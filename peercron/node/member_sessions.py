@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Coroutine
 from typing import Any, Final, Protocol
 
 from peercron.clock import Clock
@@ -23,6 +22,7 @@ from peercron.node.attempt_expiry import AttemptExpiry
 from peercron.node.data_dir import DataDir, Identity, is_of_copy
 from peercron.node.proposals import Proposals
 from peercron.node.state_machine import StateMachine
+from peercron.system.background_tasks import Tasks
 from peercron.system.config.timeouts import Timers
 
 log = logging.getLogger(__name__)
@@ -127,7 +127,7 @@ class NodeSessions:
         self._checked_s = float("-inf")
         self._expiring: set[Session] = set()
         #: Tasks in the background. `close` cancels them.
-        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._tasks = Tasks()
         #: Member id -> (round-trip time to the leader, clock offset from the leader) in ms. The member sends both when
         #: it renews its session.
         self.reported: dict[str, tuple[float | None, int | None]] = {}
@@ -149,7 +149,7 @@ class NodeSessions:
                 await self._open()
             self._report_changes()
             if self._marks:
-                self._background(self.mark_stopping())
+                self._tasks.start(self.mark_stopping())
             self._new_leader.clear()
             self._renew()
             # A new leader ignores renewals until it has committed an entry, so send the first renewals in quick
@@ -228,7 +228,7 @@ class NodeSessions:
         One of the two processes must stop. `session` is the number of the reported session.
         """
         if self._is_of_copy(session):
-            self._background(self._end_as_copy(session))
+            self._tasks.start(self._end_as_copy(session))
         elif is_of_copy(session, self.identity.session):
             # Two processes use this node's id. The other one has the smaller session number, so it will stop. This one
             # goes on, but the peers refuse its connections until it has a new session number.
@@ -236,8 +236,7 @@ class NodeSessions:
 
     def close(self) -> None:
         self.stop_leading()
-        for task in self._tasks:
-            task.cancel()
+        self._tasks.cancel()
 
     # Methods for this node's own session.
 
@@ -291,7 +290,7 @@ class NodeSessions:
         own = with_late_fields(member.info, self._owner.describe())
         if (info := info_in_level(own, self._machine.state.level)) != member.info:
             self._reporting = True
-            self._background(self._report(OpenSession(info, member.session)))
+            self._tasks.start(self._report(OpenSession(info, member.session)))
 
     async def _report(self, command: OpenSession) -> None:
         try:
@@ -402,7 +401,7 @@ class NodeSessions:
             return
         first = self.leader_sessions.heard((peer, session), now_s)
         self.reported[peer] = (rtt_ms, clock_ms)
-        self._background(self._confirm(self.leader_sessions, (peer, session), number, now_s, urgent=first))
+        self._tasks.start(self._confirm(self.leader_sessions, (peer, session), number, now_s, urgent=first))
 
     async def _confirm(
         self, sessions: SessionLeases, session: Session, number: int, heard_s: float, *, urgent: bool
@@ -429,7 +428,7 @@ class NodeSessions:
         for session in sessions.expired(open_sessions, now_s, every_s):
             if session not in self._expiring:
                 self._expiring.add(session)
-                self._background(self._expire(session))
+                self._tasks.start(self._expire(session))
 
     async def _expire(self, session: Session) -> None:
         member, number = session
@@ -442,8 +441,3 @@ class NodeSessions:
             log.info("session_not_expired_yet", extra={"member": member, "reason": str(error)})
         finally:
             self._expiring.discard(session)
-
-    def _background(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks[task] = None
-        task.add_done_callback(lambda done: self._tasks.pop(done, None))

@@ -57,6 +57,7 @@ from peercron.node.suspect_members import SuspectMembers
 from peercron.node.unapplied_tokens import AccessTokens
 from peercron.node.workers import heartbeats
 from peercron.node.workers.server import WorkerServer
+from peercron.system.background_tasks import Tasks
 from peercron.system.config.settings import Settings
 from peercron.system.net.address import split_address
 
@@ -160,7 +161,7 @@ class Node:
             self._leader_requests,
         )
         self.leadership = self._build_leadership()
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks = Tasks()
 
     def _build_membership(self) -> Membership:
         return Membership(
@@ -270,16 +271,13 @@ class Node:
         await self._network.start(*split_address(self.settings.self_address))
         self.driver.start(self._network)
         self.history.start()
-        loop = asyncio.get_running_loop()
         for duty in (
             self.sessions.run,
             self.membership.own.keep_seat_current,
             self._run_periodic_checks,
             self._count_processes,
         ):
-            task = loop.create_task(duty())
-            task.add_done_callback(log_failure)
-            self._tasks.append(task)
+            self._tasks.start(duty())
 
     async def listen(self, host: str) -> None:
         """Accept connections of members at one more address of this host. Raises OSError if it cannot listen there."""
@@ -330,9 +328,7 @@ class Node:
             record_end(self._data_dir, self.membership.own.expelled)
         self.planner.stop()
         self.proposals.close()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._tasks.close()
         self._reconciler.close()
         await self._health.close()
         self.slices.close()
@@ -554,9 +550,3 @@ class Node:
             self.leadership.check_clock()
             self.slices.check_clock()
             self.leadership.warn_without_leader()
-
-
-def log_failure(task: asyncio.Task[None]) -> None:
-    """Log the exception with which a task has ended, if any. To be used as a callback of tasks that nobody awaits."""
-    if not task.cancelled() and task.exception() is not None:
-        log.critical("task_failed", exc_info=task.exception())

@@ -24,6 +24,7 @@ from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError
 from peercron.node.commit import TIMEOUT_S
 from peercron.node.disconnects import IsAbandoned
 from peercron.node.port import NodePort
+from peercron.system.background_tasks import start_task
 
 #: How long a receiver pauses after a failed try to take an item, for example when another node was faster.
 RETRY_PAUSE_S: Final = 0.05
@@ -88,7 +89,7 @@ class QueueWaiters:
             self._receivers.append(receiver)
         self._wake()
         if self._receivers and self._watcher is None:
-            self._watcher = asyncio.get_running_loop().create_task(self._watch())
+            self._watcher = start_task(self._watch())
         try:
             await asyncio.wait([receiver.woken], timeout=timeout_s)
         except asyncio.CancelledError:

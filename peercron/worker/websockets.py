@@ -14,6 +14,7 @@ import aiohttp
 from peercron.client.errors import NODE_HEADER, NOT_HTTP, reason_of
 from peercron.errors import ConfigError
 from peercron.formats.wire.worker_messages import CONNECT_PATH, FROM_VOTER_BYTES_MAX
+from peercron.system.background_tasks import Tasks
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.version import __version__
 from peercron.worker.connections import ConnectFailed
@@ -38,7 +39,7 @@ class WebSocketConnector:
     def __init__(self, settings: WorkerSettings) -> None:
         self._settings = settings
         self._session: aiohttp.ClientSession | None = None
-        self._writers: set[asyncio.Task[None]] = set()
+        self._writers = Tasks()
 
     async def connect(self, url: str) -> WebSocket:
         if self._session is None:
@@ -55,14 +56,11 @@ class WebSocketConnector:
         except (aiohttp.ClientError, OSError) as error:
             raise _failure(error) from error
         connection = WebSocket(socket)
-        writer = asyncio.get_running_loop().create_task(connection.write())
-        self._writers.add(writer)
-        writer.add_done_callback(self._writers.discard)
+        self._writers.start(connection.write())
         return connection
 
     async def close(self) -> None:
-        if self._writers:
-            await asyncio.wait(self._writers)
+        await self._writers.wait()
         if self._session is not None:
             await self._session.close()
 

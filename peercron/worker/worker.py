@@ -17,6 +17,7 @@ from peercron.execution.reconciler.process_count import keep_count_reported
 from peercron.execution.reconciler.reconciler import Reconciler
 from peercron.execution.supervisor import application_of
 from peercron.formats.wire import worker_messages as wire
+from peercron.system.background_tasks import Tasks
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.version import __version__
 from peercron.worker import output_files
@@ -102,7 +103,7 @@ class Worker:
         self.error: PeercronError | None = None
         #: Set this to end the wait of `stop` for the running attempts.
         self.hurry = asyncio.Event()
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks = Tasks()
         self._check: asyncio.Handle | None = None
         self._is_check_due = self._is_closed = False
 
@@ -119,12 +120,13 @@ class Worker:
         self._reconciler.inherit()
         self._deliveries.load()
         loops = (self._keep_session, self._answer_reads, self._remove_old_outputs, *self._deliveries.loops)
-        self._tasks += [asyncio.create_task(loop()) for loop in loops]
+        for loop in loops:
+            self._tasks.start(loop())
         if application := application_of(self.supervisor):
             count = keep_count_reported(application.processes, self.id, self._open_session, self.session.reports.submit)
-            self._tasks.append(asyncio.create_task(count))
+            self._tasks.start(count)
         elif self.settings.imports:
-            self._tasks.append(asyncio.create_task(self.import_modules()))
+            self._tasks.start(self.import_modules())
 
     async def import_modules(self, *, again: bool = False) -> None:
         """Import the modules of --import for later attempts, and log their problems. A worker defines no jobs."""
@@ -144,7 +146,7 @@ class Worker:
         self._reconciler.stopping = True
         if application := application_of(self.supervisor):
             application.processes.close()
-        self._tasks.append(asyncio.create_task(self._keep_marked()))
+        self._tasks.start(self._keep_marked())
         await self._wait(lambda: self._assignments.is_stopping or not self.session.may_be_open, MARK_S)
         if restart:
             await self._reconciler.prepare_restart()
@@ -297,9 +299,7 @@ class Worker:
         if self._check is not None:
             self._check.cancel()
         self._reconciler.close()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._tasks.close()
         await self._health.close()
         await self._connector.close()
         self._data_dir.close()

@@ -56,7 +56,7 @@ def test_a_request_in_flight_is_repeated_only_if_it_gets_no_answer() -> None:
         requests.finish(cancelled, repeat("cancelled"))
         cancelled.cancel()
         await asyncio.sleep(2.0)
-        assert (repeated, requests._tasks, errors) == (["lost"], set(), [])
+        assert (repeated, list(requests._tasks), errors) == (["lost"], [], [])
 
     run_in_manual_time(test())
 

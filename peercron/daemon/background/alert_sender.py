@@ -29,6 +29,7 @@ from peercron.errors import PeercronError, ProposalError
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.history import queries
 from peercron.node.port import NodePort
+from peercron.system.background_tasks import start_task
 
 log = logging.getLogger(__name__)
 
@@ -73,7 +74,7 @@ class AlertSender:
         self._sending = {name: task for name, task in self._sending.items() if not task.done()}
         for name, channel in state.channels.items():
             if name not in self._sending and self._is_due(name, channel):
-                self._sending[name] = asyncio.get_running_loop().create_task(self._send(name))
+                self._sending[name] = start_task(self._send(name))
         return [*deferred, *self._sending.values()]
 
     def _is_due(self, name: str, channel: Channel) -> bool:

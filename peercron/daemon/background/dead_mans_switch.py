@@ -22,6 +22,7 @@ from peercron.core.model.task_kinds import Reference
 from peercron.core.queries.pings import pending_pings
 from peercron.errors import ProposalError
 from peercron.node.port import NodePort
+from peercron.system.background_tasks import start_task
 from peercron.system.host.references import Unresolved, resolve_reference
 
 log = logging.getLogger(__name__)
@@ -69,10 +70,9 @@ class WatcherPings:
             self._retry_s.clear()
             return []
         self._tasks = {uid: task for uid, task in self._tasks.items() if not task.done()}
-        loop = asyncio.get_running_loop()
         if node.settings.beat and now_s >= self._next_beat_s:
             self._next_beat_s = now_s + BEAT_EVERY_S
-            self._tasks[""] = loop.create_task(self._beat())
+            self._tasks[""] = start_task(self._beat())
         while self._recent_s and next(iter(self._recent_s.values()))[-1] <= now_s - WINDOW_S:
             self._recent_s.popitem(last=False)
         for signal in (PingSignal.FAIL, None, PingSignal.START):
@@ -94,7 +94,7 @@ class WatcherPings:
             url = _target_of(job.definition, signal) if job is not None else ""
             if not url or self._count_request(url, now_s, is_start=is_start):
                 records = records_of[url] = [RecordPing(uid, run_id, signal)]
-                self._tasks[uid] = asyncio.get_running_loop().create_task(self._ping(records))
+                self._tasks[uid] = start_task(self._ping(records))
             elif url in records_of and len(records_of[url]) < SHARING_JOBS_MAX:
                 records_of[url].append(RecordPing(uid, run_id, signal))
 

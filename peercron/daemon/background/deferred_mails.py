@@ -16,6 +16,7 @@ from peercron.alerts.senders import Delivery, Outbox, deliver
 from peercron.clock import Clock
 from peercron.core.limits import NOTICE_AGE_MS_MAX
 from peercron.node.port import NodePort
+from peercron.system.background_tasks import start_task
 
 log = logging.getLogger(__name__)
 
@@ -55,7 +56,7 @@ class DeferredMails:
         """Start to send the mails that are due. Returns the task that does so, if there is one."""
         if self._task is None or self._task.done():
             due = [mail for mail in self._mails if self._clock.monotonic() >= mail.next_s]
-            self._task = asyncio.get_running_loop().create_task(self._send(due)) if due else None
+            self._task = start_task(self._send(due)) if due else None
         return [self._task] if self._task is not None else []
 
     def close(self) -> None:

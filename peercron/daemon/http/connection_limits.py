@@ -18,6 +18,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from peercron.core.limits import WORKERS_MAX
+from peercron.system.background_tasks import start_task
 from peercron.system.host.open_files_limit import soft_limit
 
 log = logging.getLogger(__name__)
@@ -127,7 +128,7 @@ class Connections:
     def protocol(self, server: web.Server) -> Connection:
         """Return the protocol for a new connection."""
         if self._sweeping is None:
-            self._sweeping = asyncio.get_running_loop().create_task(self._sweep())
+            self._sweeping = start_task(self._sweep())
         return Connection(self, server, **self._options)
 
     def admit(self) -> bool:

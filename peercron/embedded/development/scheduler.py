@@ -20,7 +20,8 @@ from peercron.daemon.http.loopback_server import serving
 from peercron.embedded.development.dependencies import DevelopmentDependencies, DevelopmentSettings
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.node.api import NodeApi
-from peercron.node.node import Node, log_failure
+from peercron.node.node import Node
+from peercron.system.background_tasks import start_task
 from peercron.system.telemetry.logging_setup import RepeatFilter, TextFormatter
 
 NAME: Final = "development"
@@ -49,8 +50,7 @@ async def running_node(folder: Path, processes: AttachedProcesses) -> AsyncItera
         await background.start()
         await node.start()
         undo.push_async_callback(node.stop)
-        importing = asyncio.create_task(_define_jobs(api))
-        importing.add_done_callback(log_failure)
+        importing = start_task(_define_jobs(api))
         undo.callback(importing.cancel)
         record = NodeRecord(
             settings.self_address, (settings.http_url,), cluster=settings.cluster, secret_file=str(settings.secret_file)

@@ -21,6 +21,7 @@ from typing import Final
 
 from peercron.client.node_directory import is_locked, try_lock
 from peercron.embedded.host_node.placement import Member, read_member
+from peercron.system.background_tasks import start_task
 from peercron.system.host import parent_process
 from peercron.system.host.file_status import exists
 
@@ -83,7 +84,7 @@ class OtherMembers:
     def start(self, directory: Path, options: list[str], *, rejoins: bool) -> None:
         """Keep a member running, unless it was started before. Without `rejoins`, its removal ends it."""
         if directory not in self._tasks:
-            self._tasks[directory] = asyncio.create_task(self._keep_running(directory, options, rejoins=rejoins))
+            self._tasks[directory] = start_task(self._keep_running(directory, options, rejoins=rejoins))
 
     def has_started(self, directory: Path) -> bool:
         return directory in self._tasks

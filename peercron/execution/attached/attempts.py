@@ -27,6 +27,7 @@ from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionC
 from peercron.execution.job_classes.work import work_of
 from peercron.execution.outputs.output import read_end, text_tail
 from peercron.execution.process_attempts import KNOWN_AFTER_ADOPTION, file_stem, launch_message
+from peercron.system.background_tasks import Tasks
 
 #: How often the node checks the record of an attempt whose process has no connection.
 RECORD_CHECK_S: Final = 0.05
@@ -92,7 +93,7 @@ class AttachedAttempts:
         self._kept: dict[str, AttachedProcess] = {}
         #: For each process: the runs of which it had a shard. The process that has waited longest for work is first.
         self._shared_runs: dict[AttachedProcess, list[str]] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = Tasks()
         #: When the node's lease ends, on the clock of `lease.now`.
         self._stop_at = -math.inf
         self._has_adopted = False
@@ -172,17 +173,14 @@ class AttachedAttempts:
         left = [(attempt.spec.run_id, attempt.spec.token) for attempt in self._attempts.values()]
         self._attempts.clear()
         self._has_adopted = False
-        for task in self._tasks:
-            task.cancel()
+        self._tasks.cancel()
         return left
 
     # Following one attempt.
 
     def _follow(self, attempt: _Attempt, *, insists: bool = False) -> None:
         self._attempts[attempt.key] = attempt
-        task = asyncio.get_running_loop().create_task(self._run(attempt, insists=insists), name=attempt.key)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.start(self._run(attempt, insists=insists), name=attempt.key)
 
     async def _run(self, attempt: _Attempt, *, insists: bool) -> None:
         if not attempt.was_sent and not await self._start(attempt, insists=insists):

@@ -13,6 +13,7 @@ from peercron.execution.attached.messages import Failed
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
 from peercron.execution.outputs.output import read_end
+from peercron.system.background_tasks import Tasks
 
 #: While no process is attached, this many failures wait for the next one. Older ones remain only in the history.
 WAITING_MAX: Final = 100
@@ -29,19 +30,17 @@ class FailureReports:
     def __init__(self, processes: AttachedProcesses) -> None:
         self._processes = processes
         self._waiting: deque[Failed] = deque(maxlen=WAITING_MAX)
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = Tasks()
         processes.on_change.append(self._send)
 
     def add(self, spec: AttemptSpec, result: AttemptResult, output: Path) -> None:
         """Report the attempt, unless it has succeeded, was cancelled, or was given back without a start."""
         if result.outcome in {AttemptState.SUCCEEDED, AttemptState.CANCELLED} or result.never_started:
             return
-        task = asyncio.get_running_loop().create_task(self._report(spec, result, output))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.start(self._report(spec, result, output))
 
     async def close(self) -> None:
-        await asyncio.gather(*self._tasks)
+        await self._tasks.wait()
 
     async def _report(self, spec: AttemptSpec, result: AttemptResult, output: Path) -> None:
         end, _ = await asyncio.to_thread(read_end, output)

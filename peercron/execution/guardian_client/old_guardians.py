@@ -29,6 +29,7 @@ from peercron.execution.guardian.folders import SOCKET_NAME, guardian_folders, s
 from peercron.execution.guardian.protocol import ADOPTION_VERSION
 from peercron.execution.guardian_client.connection import GuardianProcess
 from peercron.execution.leftover_processes import claim_guardian_lock, is_locked, self_ending_s
+from peercron.system.background_tasks import start_task
 
 log = logging.getLogger(__name__)
 
@@ -76,7 +77,7 @@ class OldGuardian:
             await self._clean_up()
             return
         self._process = process
-        self._watching = asyncio.get_running_loop().create_task(self._watch(process))
+        self._watching = start_task(self._watch(process))
         while self._dying:
             self._changed.clear()
             if process.disconnected.is_set():

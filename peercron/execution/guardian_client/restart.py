@@ -26,6 +26,7 @@ from peercron.execution.guardian_client.connection import GuardianProcess
 from peercron.execution.guardian_client.old_guardians import OldGuardians
 from peercron.execution.interfaces import ExecutionConfig
 from peercron.execution.leftover_processes import claim_guardian_lock, take_lock
+from peercron.system.background_tasks import start_task
 from peercron.system.host.full_disk_errors import disk_full
 
 log = logging.getLogger(__name__)
@@ -187,7 +188,7 @@ class GuardianRestarter:
         guardian, self._guardian = self._guardian, None
         if not self._closing.is_set() and guardian is not None:
             log.error("the guardian (process %d) died: starting a new one", guardian.pid)
-            self._replacing = asyncio.get_running_loop().create_task(self._replace(guardian))
+            self._replacing = start_task(self._replace(guardian))
 
     async def _replace(self, dead: GuardianProcess) -> None:
         pause_s = self._next_pause_s()
@@ -241,7 +242,7 @@ class GuardianRestarter:
         loop = asyncio.get_running_loop()
         if self._unanswered_pings >= PINGS_UNANSWERED_MAX:
             log.error("the guardian (process %d) does not answer: killing it to start a new one", self._guardian.pid)
-            self._killing = loop.create_task(self._guardian.kill())
+            self._killing = start_task(self._guardian.kill())
             return
         self._unanswered_pings += 1
         self._guardian.send({"do": "ping"})

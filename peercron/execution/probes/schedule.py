@@ -11,6 +11,7 @@ from peercron.core.model.health_checks import Check, CommandProbe, Probe
 from peercron.core.model.health_results import CheckProgress, after_result
 from peercron.execution.probes.limits import PROBES_AT_ONCE_MAX
 from peercron.execution.probes.single_probe import Prober, Result
+from peercron.system.background_tasks import start_task
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,9 +64,8 @@ class ProbeSchedule:
         for gone in self._tasks.keys() - targets.keys():
             self._tasks.pop(gone).cancel()
             self._standings.pop(gone, None)
-        loop = asyncio.get_running_loop()
         for new in targets.keys() - self._tasks.keys():
-            self._tasks[new] = loop.create_task(self._watch(new))
+            self._tasks[new] = start_task(self._watch(new))
 
     def standing(self, probed: Target) -> tuple[CheckProgress, str]:
         """Return the verdict on a target, and the detail of the result that last changed the verdict."""

@@ -14,6 +14,7 @@ from peercron.core.reconciler.assignments import AttemptTerms
 from peercron.errors import ProposalError
 from peercron.execution.interfaces import Executor
 from peercron.execution.reconciler.interfaces import AssignmentSource, Key, Submit
+from peercron.system.background_tasks import start_task
 
 log = logging.getLogger(__name__)
 
@@ -88,7 +89,7 @@ class AttemptExtensions:
         for key, wanted_ms in self.lacking().items():
             has_started = self._source.state_of(key) is AttemptState.STARTED
             if has_started and key not in self._asking and len(self._asking) < ASKING_MAX:
-                self._asking[key] = asyncio.get_running_loop().create_task(self._extend(key, wanted_ms))
+                self._asking[key] = start_task(self._extend(key, wanted_ms))
 
     def lacking(self) -> dict[Key, int]:
         """Return the running attempts whose committed value is too small, each with the wanted value."""

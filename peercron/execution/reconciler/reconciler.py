@@ -32,6 +32,7 @@ from peercron.execution import reasons
 from peercron.execution.interfaces import AttemptResult, Executor
 from peercron.execution.reconciler.attempt_extensions import AttemptExtensions
 from peercron.execution.reconciler.interfaces import AssignmentSource, Submit
+from peercron.system.background_tasks import Tasks
 
 log = logging.getLogger(__name__)
 
@@ -94,7 +95,7 @@ class Reconciler:
         self._launched: dict[tuple[str, int], None] = {}
         #: Instructions being carried out, so that none is carried out twice.
         self._in_progress: set[Instruction] = set()
-        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._tasks = Tasks()
         #: (run id, token) -> (delayed report of the attempt's start, timer that sends it). If the attempt ends first,
         #: the timer is cancelled, and the report of the end includes the start.
         self._starts: dict[tuple[str, int], tuple[AttemptStarted, asyncio.TimerHandle]] = {}
@@ -172,7 +173,7 @@ class Reconciler:
         command = AttemptStarted(run_id, token, started_ms)
         self._extensions.started((run_id, token))
         if self._source.level < DETAILS_LEVEL:
-            self._background(self._report_start(command))
+            self._tasks.start(self._report_start(command))
             return
         timer = asyncio.get_running_loop().call_later(
             self._start_delay_s(run_id, token), self._report_start_now, run_id, token
@@ -189,7 +190,7 @@ class Reconciler:
         """Report that an attempt is prepared and is waiting for the other shards of its run."""
         instruction = ReportReady(run_id, token)
         if self._claim(instruction):
-            self._background(self._report_once(AttemptReady(run_id, token)), instruction)
+            self._start_for(self._report_once(AttemptReady(run_id, token)), instruction)
 
     def finished(self, result: AttemptResult) -> None:
         """Report the end of an attempt again and again, until the cluster accepts the report or refuses it for good."""
@@ -214,13 +215,11 @@ class Reconciler:
         for run_id, token in tuple(self._starts):
             self._report_start_now(run_id, token)
         self._report_ends()
-        if self._tasks:
-            await asyncio.wait(self._tasks, timeout=seconds)
+        await self._tasks.wait(seconds)
 
     def close(self) -> None:
         self._extensions.close()
-        for task in self._tasks:
-            task.cancel()
+        self._tasks.cancel()
         for _, timer in self._starts.values():
             timer.cancel()
         if self._ends_timer is not None:
@@ -242,20 +241,20 @@ class Reconciler:
             case ReportStart(run_id, token):
                 if self._claim(instruction):
                     started = AttemptStarted(run_id, token, self._source.now_ms)
-                    self._background(self._report_once(self._with_first_value(started)), instruction)
+                    self._start_for(self._report_once(self._with_first_value(started)), instruction)
             case ReportReady(run_id, token):
                 if (run_id, token) in self._supervisor.ready and self._claim(instruction):
-                    self._background(self._report_once(AttemptReady(run_id, token)), instruction)
+                    self._start_for(self._report_once(AttemptReady(run_id, token)), instruction)
             case StartPrepared(run_id, token):
                 self._supervisor.release(run_id, token)
             case JoinContest(run_id):
                 if not self.stopping and self._claim(instruction):
-                    self._background(self._report_once(Contend(run_id, self._node_id, self._session)), instruction)
+                    self._start_for(self._report_once(Contend(run_id, self._node_id, self._session)), instruction)
             case CancelUnstarted(run_id, token, reason):
                 if self._claim(instruction):
                     now_ms = self._source.now_ms
                     end = AttemptFinished(run_id, token, AttemptState.CANCELLED, now_ms, reason=reason)
-                    self._background(self._report_once(end), instruction)
+                    self._start_for(self._report_once(end), instruction)
 
     def _must_wait(self) -> bool:
         return self.stopping or self._clock.monotonic() >= self._may_start_until_s
@@ -320,7 +319,7 @@ class Reconciler:
     def _report_start_now(self, run_id: str, token: int) -> None:
         command, timer = self._starts.pop((run_id, token))
         timer.cancel()
-        self._background(self._report_start(command))
+        self._tasks.start(self._report_start(command))
 
     async def _report_start(self, command: AttemptStarted) -> None:
         """Report a start again and again, until the state has it or the attempt is over."""
@@ -339,7 +338,7 @@ class Reconciler:
             self._ends_timer.cancel()
         ends, self._ends, self._ends_timer = self._ends, [], None
         for command in ends:
-            self._background(self._report_end(command))
+            self._tasks.start(self._report_end(command))
         if ends:
             self._ends_timer = asyncio.get_running_loop().call_later(ENDS_GATHERED_S, self._report_ends)
 
@@ -370,17 +369,12 @@ class Reconciler:
         """Return whether the cluster would refuse each report now, because this node's session is not open."""
         return bool(self._session) and not self._source.is_open(self._session)
 
-    def _background(self, work: Coroutine[Any, Any, None], instruction: Instruction | None = None) -> None:
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks[task] = None
+    def _start_for(self, work: Coroutine[Any, Any, None], instruction: Instruction) -> None:
+        def finish(_: asyncio.Task[None]) -> None:
+            self._in_progress.discard(instruction)
+            self._seen_index = -1  # the next turn calls `decide` again, because the instruction may have failed
 
-        def finish(done: asyncio.Task[None]) -> None:
-            self._tasks.pop(done, None)
-            if instruction is not None:
-                self._in_progress.discard(instruction)
-                self._seen_index = -1  # the next turn calls `decide` again, because the instruction may have failed
-
-        task.add_done_callback(finish)
+        self._tasks.start(work).add_done_callback(finish)
 
 
 def _details(result: AttemptResult) -> dict[str, Any]:

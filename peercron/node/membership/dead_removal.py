@@ -11,6 +11,7 @@ from peercron.consensus.driver import Driver
 from peercron.core.model.members import VOTING, Seat
 from peercron.errors import ProposalError
 from peercron.node.membership.last_seen import LastSeen
+from peercron.system.background_tasks import start_task
 
 log = logging.getLogger(__name__)
 
@@ -46,7 +47,7 @@ class DeadMemberRemoval:
         self._kept = {seat.id: None for seat in dead if seat.id in self._kept}
         for seat in dead:
             if self._may_remove(seat):
-                self._task = asyncio.get_running_loop().create_task(self._remove_dead(seat))
+                self._task = start_task(self._remove_dead(seat))
                 return
             if seat.id not in self._kept:
                 self._kept[seat.id] = None

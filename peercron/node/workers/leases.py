@@ -19,7 +19,7 @@ from peercron.errors import NoLeader, ProposalError
 from peercron.node.attempt_expiry import AttemptExpiry
 from peercron.node.proposals import Submit
 from peercron.node.state_machine import StateMachine
-from peercron.node.workers.background_tasks import Tasks
+from peercron.system.background_tasks import Tasks
 from peercron.system.config.timeouts import WORKER_LEASE_MS_LONGEST, Timers
 
 log = logging.getLogger(__name__)

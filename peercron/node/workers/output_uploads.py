@@ -17,8 +17,8 @@ from peercron.core.queries.runs import find_entry
 from peercron.execution.outputs.copies import COPY_BYTES_MAX
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Answer, UploadOutput
 from peercron.node.state_machine import StateMachine
-from peercron.node.workers.background_tasks import Tasks
 from peercron.node.workers.connections import ServedWorker
+from peercron.system.background_tasks import Tasks
 
 log = logging.getLogger(__name__)
 

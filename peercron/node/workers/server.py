@@ -36,7 +36,6 @@ from peercron.node.proposals import Proposals
 from peercron.node.state_machine import StateMachine
 from peercron.node.workers import admission
 from peercron.node.workers.admission import SharedBarrier, unavailable
-from peercron.node.workers.background_tasks import Tasks
 from peercron.node.workers.check_lists import CheckLists
 from peercron.node.workers.connections import Origin, ServedWorker, WorkerConnection
 from peercron.node.workers.fair_proposals import FairProposals
@@ -46,6 +45,7 @@ from peercron.node.workers.output_reads import OutputReads
 from peercron.node.workers.output_uploads import OutputUploads
 from peercron.node.workers.report_checks import check_report
 from peercron.node.workers.updates import Updates
+from peercron.system.background_tasks import Tasks
 from peercron.system.config.settings import Settings
 
 log = logging.getLogger(__name__)

@@ -16,8 +16,8 @@ from peercron.formats.wire.worker_messages import Assigned, Expired, Rejected, S
 from peercron.node.cooperative_iteration import TIME_SLICE_S
 from peercron.node.state_machine import StateMachine
 from peercron.node.workers.admission import WAS_REMOVED, unavailable
-from peercron.node.workers.background_tasks import Tasks
 from peercron.node.workers.connections import ServedWorker
+from peercron.system.background_tasks import Tasks
 
 log = logging.getLogger(__name__)
 
