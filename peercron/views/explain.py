@@ -43,7 +43,7 @@ from peercron.core.reasons import words
 from peercron.core.reconciler.slice_mode import guard_band_conflict
 from peercron.core.schedule.calendars import left_out
 from peercron.core.schedule.moved_slots import origins_of, skipped_slots
-from peercron.core.schedule.slots import ScheduleError, next_slot
+from peercron.core.schedule.slots import ScheduleError, slots_after
 from peercron.core.schedule.zones import zone_named
 from peercron.units import counted
 from peercron.views.capacity_shortages import full_members, shortages
@@ -299,13 +299,11 @@ def _next_slot_of_schedule(state: ClusterState, job: Job, next_ms: int) -> Itera
 
 def _guard_band(state: ClusterState, job: Job) -> Iterator[str]:
     """In mode slice, say how many of the next slots will be missed because they are too near the end of a slice."""
-    slot_ms: int | None = state.now_ms
-    reasons: list[str] = []
+    if not is_leaderless(job.definition):
+        return
     try:
-        while is_leaderless(job.definition) and len(reasons) < SLICE_SLOTS_EXPLAINED and slot_ms is not None:
-            slot_ms = next_slot(job.definition.trigger, slot_ms, job.uid)
-            if slot_ms is not None:
-                reasons.append(guard_band_conflict(state.slices[job.uid].shares, slot_ms))
+        slots_ms = islice(slots_after(job.definition.trigger, state.now_ms, job.uid), SLICE_SLOTS_EXPLAINED)
+        reasons = [guard_band_conflict(state.slices[job.uid].shares, slot_ms) for slot_ms in slots_ms]
     except ScheduleError:  # for example, the time zone data of this node is too old for the trigger
         return
     if missed := [reason for reason in reasons if reason]:

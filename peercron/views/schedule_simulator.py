@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from heapq import heappop, heappush, merge
+from itertools import takewhile
 from types import MappingProxyType
 
 from peercron.core.apply import apply
@@ -49,7 +50,7 @@ from peercron.core.reconciler.attempts import decide as decide_attempts
 from peercron.core.reconciler.slice_mode import LocalNode, SlicePlan, StartSlot, local_ineligibility, plan_of
 from peercron.core.reconciler.slice_mode import decide as decide_slices
 from peercron.core.schedule.slice_mode import slice_at
-from peercron.core.schedule.slots import next_slot
+from peercron.core.schedule.slots import slots_after
 
 #: Number of workers in each group of a simulated jobs.toml.
 SIMULATED_WORKERS = 3
@@ -144,9 +145,8 @@ def _slice_events(
 ) -> Iterator[SimulatedEvent]:
     #: Node -> the end times of its attempts.
     ends: dict[str, list[int]] = {}
-    trigger, uid, slot_ms = plan.job.definition.trigger, plan.job.uid, from_ms
-    while (found := next_slot(trigger, slot_ms, uid)) is not None and found <= through_ms:
-        slot_ms = found
+    slots = slots_after(plan.job.definition.trigger, from_ms, plan.job.uid)
+    for slot_ms in takewhile(lambda each: each <= through_ms, slots):
         where = slice_at(plan.slices.shares, slot_ms)
         if where is not None and where.owner:
             yield _slice_event(state, plan, slot_ms, where.owner, ends.setdefault(where.owner, []), run_ms)

@@ -140,13 +140,13 @@ def next_slot(schedule: Schedule, after_ms: int, uid: str) -> int | None:
     >>> next_slot(CronTrigger("@daily"), 0, "")
     86400000
     """
-    return next(_slots_after(schedule, after_ms, uid), None)
+    return next(slots_after(schedule, after_ms, uid), None)
 
 
 def slots_between(schedule: Schedule, after_ms: int, through_ms: int, uid: str, limit: int) -> tuple[int, ...]:
     """Return the first `limit` slots after `after_ms` and up to `through_ms`, in order. Raises ScheduleError."""
     found = []
-    for slot in islice(_slots_after(schedule, after_ms, uid), max(0, limit)):
+    for slot in islice(slots_after(schedule, after_ms, uid), max(0, limit)):
         if slot > through_ms:
             break
         found.append(slot)
@@ -172,7 +172,7 @@ def period_ms(schedule: Schedule, at_ms: int, uid: str) -> int:
     A slot exactly at the instant counts as the earlier of the two. Raises ScheduleError.
     """
     before = next(_slots_back(schedule, at_ms, uid), None)
-    after = next(_slots_after(schedule, at_ms, uid), None)
+    after = next(slots_after(schedule, at_ms, uid), None)
     return 0 if before is None or after is None else after - before
 
 
@@ -208,7 +208,8 @@ def mean_period_ms(schedule: Schedule, uid: str) -> int:
     return (max(days) - first) * DAY_MS // sum(bits.bit_count() for bits in list(days.values())[:-1])
 
 
-def _slots_after(schedule: Schedule, after_ms: int, uid: str) -> Iterator[int]:
+def slots_after(schedule: Schedule, after_ms: int, uid: str) -> Iterator[int]:
+    """Return all slots strictly after an instant, lazily and in order. Raises ScheduleError."""
     trigger, moves = schedule if isinstance(schedule, Moved) else (schedule, None)
     first_ms, last_ms = dates_of(trigger)
     after_ms = max(after_ms, first_ms - 1) if first_ms else after_ms

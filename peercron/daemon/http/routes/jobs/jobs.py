@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from itertools import islice
+from itertools import islice, takewhile
 from typing import Any, cast
 from urllib.parse import quote
 
@@ -28,7 +28,7 @@ from peercron.core.reconciler.slice_mode import guard_band_conflict
 from peercron.core.schedule.calendars import schedule_of
 from peercron.core.schedule.in_words import schedule_in_words
 from peercron.core.schedule.moved_slots import origins_of, skipped_slots
-from peercron.core.schedule.slots import next_slot
+from peercron.core.schedule.slots import next_slot, slots_after
 from peercron.core.schedule.zones import zone_named
 from peercron.daemon.http.auth import caller_of
 from peercron.daemon.http.body_fields import json_body
@@ -355,10 +355,8 @@ def _slots_after(state: ClusterState, job: Job, after_ms: int) -> Iterator[int]:
     if job.uid in state.application_jobs:  # only its application knows the later slots
         yield from (slot for slot in [state.cursors[job.uid].next_ms or 0] if slot > after_ms)
         return
-    schedule = schedule_of(job, state.calendars)
-    while (slot := next_slot(schedule, after_ms, job.uid)) is not None and slot <= INSTANT_MS_MAX:
-        yield slot
-        after_ms = slot
+    slots = slots_after(schedule_of(job, state.calendars), after_ms, job.uid)
+    yield from takewhile(lambda slot: slot <= INSTANT_MS_MAX, slots)
 
 
 def _local_time(slot_ms: int, zone: str) -> str:
