@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -25,6 +26,11 @@ class GivenTime:
     text: str
     flag: str
     is_future: bool
+
+    @property
+    def has_date(self) -> bool:
+        """Whether the text means the same tomorrow, which a duration or a time of day does not."""
+        return re.match(r"\s*\d{4}-", self.text) is not None
 
     def period(self, zone: Zone) -> Period:
         """Return the instants that the text means in a zone. Raises BadParameter if the text is invalid."""

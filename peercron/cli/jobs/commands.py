@@ -340,7 +340,8 @@ def backfill(name: str, from_: GivenTime, to: GivenTime, dry_run: bool, force: b
     node_now = use_zone_of_job(options, name)
     start, end = from_.first(options.zone), to.period(options.zone)
     # A node refuses a range that ends in its future. But today has not ended yet, and our clock may be ahead.
-    last = min(end.last, node_now) if end.first <= now() else end.last
+    is_open = (end.is_day or not to.has_date) and end.first <= now()
+    last = min(end.last, node_now) if is_open else end.last
     body = api.BackfillBody(from_=start, to=instant_text(last), dry_run=dry_run, force=force, at_once=at_once)
     row = options.call(api.BACKFILL, body, job_parameters(name))
     if not options.for_people:

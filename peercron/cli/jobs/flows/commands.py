@@ -148,7 +148,7 @@ def show(name: str, slot: GivenTime | None) -> None:
 
 def _fixed(slot: GivenTime, row: FlowView, options: Options) -> str:
     """Return a value of --slot that selects this flow tomorrow too, which a time of day does not."""
-    return slot.text if slot.text[: len("2026")].isdecimal() else options.zone.word(row["scheduled_for"])
+    return slot.text if slot.has_date else options.zone.word(row["scheduled_for"])
 
 
 def _title(row: FlowView) -> str:
