@@ -30,7 +30,7 @@
           [box.top, box.bottom] = [Math.max(box.top, area.top), Math.min(box.bottom, area.bottom)];
         }
       }
-      box.isSticky = Boolean(element.closest(".flush thead, .log > .sticks"));
+      box.isSticky = Boolean(element.closest(".flush thead, .dates, .log > .sticks"));
       if (box.right > box.left && box.bottom > box.top) boxes.push(box);
     }
   }

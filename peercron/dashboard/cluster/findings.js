@@ -1,18 +1,21 @@
-// The tab Findings: what `peercron doctor` finds, each with its advice.
+// The tab Findings: what `peercron doctor` finds, each with its error line, its advice and its repair.
 
-import { href } from "../lib/address.js";
+import { pageOfRepair, repairButton } from "../actions/repairs.js";
 import { read } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { capitalized, counted } from "../lib/text.js";
 import { inNotation } from "../lib/time.js";
-import { button } from "../parts/buttons.js";
+import { button, linkButton } from "../parts/buttons.js";
 import { card, foot, page } from "../parts/layout.js";
 import { empty } from "../parts/states.js";
 import { nameLink, stateIcon } from "../parts/status.js";
+import { pageOfObject } from "./events.js";
 
 /** Each severity with its title and its look. */
 const SEVERITIES = { critical: ["Critical", "bad"], warning: ["Warnings", "warn"], note: ["Notes", "idle"] };
+/** Code in a sentence of the node: it stands in backticks, or is a command up to the end of its clause. */
+const CODE = /(`[^`]+`|(?<=^| )peercron [a-z].*?(?=$|;|, | (?:shows|sends|creates|on each) ))/;
 
 /** @type {import("./view.js").Tab<Api.Diagnosis>} */
 export const findingsTab = {
@@ -39,30 +42,45 @@ function nothingFound(node) {
 function bySeverity(findings) {
   return Object.entries(SEVERITIES).map(([severity, [title, look]]) => {
     const rows = findings.filter((finding) => finding.severity === severity).map((finding) => row(finding, look));
-    return rows.length > 0 && card({ title, note: rows.length }, h("ul", { class: "items findings" }, rows));
+    return rows.length > 0 && card({ title, note: rows.length }, h("div", { class: "findings" }, rows));
   });
 }
 
 /** @param {Api.FindingView} finding @param {string} look */
-function row({ where, what, advice }, look) {
+function row({ where, what, advice, last_line, repair }, look) {
+  const { kind, name, target } = subjectOf(where);
+  const subject = target ? [`${capitalized(kind)} `, nameLink(name, target)] : h("b", {}, capitalized(where));
+  const details = repair && pageOfRepair(repair);
+  const label = repair?.run ? "Run" : repair?.flow ? "Flow" : "Open";
+  const props = { "aria-label": `${label}: ${where}`, "data-open": true };
+  const isElsewhere = details && details !== target && !details.includes("tab=findings");
   return h(
-    "li",
-    { "data-row": true },
-    stateIcon(look, ""),
-    h("p", {}, subject(where), ": ", inNotation(what)),
-    h("code", { class: "below muted" }, advice),
+    "article",
+    { class: "problem", "data-row": true },
+    stateIcon(look === "idle" ? "ready" : look, ""),
+    h(
+      "div",
+      {},
+      h("h3", {}, subject, ": ", withCode(inNotation(what), /(`[^`]+`)/)),
+      advice &&
+        h("p", { class: "small muted" }, withCode(advice.startsWith("peercron") ? advice : capitalized(advice))),
+    ),
+    h(
+      "div",
+      { class: "actions" },
+      isElsewhere && linkButton(label, details, { props }),
+      repairButton(repair, { of: name }),
+    ),
+    last_line && h("code", { class: "error-line" }, last_line),
   );
 }
 
-/** Draw the subject of a finding, such as "job etl/extract", with a link if it has a page. @param {string} where */
-function subject(where) {
+/** @param {string} sentence */
+const withCode = (sentence, code = CODE) =>
+  sentence.split(code).map((part, index) => (index % 2 ? h("code", {}, part.replace(/^`(.*)`$/s, "$1")) : part));
+
+/** Return the parts of a subject such as "job etl/extract", and its page if it has one. @param {string} where */
+function subjectOf(where) {
   const [kind, name = ""] = where.split(/ (.*)/);
-  /** @type {Record<string, string>} */
-  const targets = {
-    job: href("job", name),
-    queue: href("queue", name),
-    group: href("cluster", "", { tab: "hosts", group: name }),
-  };
-  const target = name && !name.includes(" ") && targets[kind];
-  return target ? [`${capitalized(kind)} `, nameLink(name, target)] : h("b", {}, capitalized(where));
+  return { kind, name, target: name && !name.includes(" ") ? pageOfObject(kind, name) : "" };
 }

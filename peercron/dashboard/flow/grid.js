@@ -2,29 +2,27 @@
 
 import { stepName } from "../actions/flows.js";
 import { href } from "../lib/address.js";
-import { h, svg } from "../lib/dom.js";
+import { h, memo, svg } from "../lib/dom.js";
 import { capitalized } from "../lib/text.js";
 import { timeTicks } from "../lib/ticks.js";
-import { dateText, duration, moment, now, SECOND, timeOfDay, toMs } from "../lib/time.js";
+import { duration, moment, now, SECOND, timeOfDay, toMs } from "../lib/time.js";
 import { chart, mark, textWidth } from "../parts/charts.js";
 import { icon, lookOf } from "../parts/status.js";
 import { LABEL_FONT, remarkOf } from "./graph.js";
+import { stepHref } from "./links.js";
+import { datesOf } from "./slots.js";
 
-/** @typedef {import("./view.js").FlowData} FlowData */
+/**
+ * @typedef {import("./view.js").FlowData} FlowData
+ * @typedef {import("../lib/dom.js").Child} Child
+ * @typedef {{head: Child, rows: Child}} Part The head is a chart of its own, so that it stays while the rows scroll.
+ */
 
-const [MARGIN, TOP, ROW, COLUMN, CELL] = [8, 74, 33, 22, 16];
+const [MARGIN, ROW, COLUMN, CELL] = [8, 33, 22, 16];
+/** The height of the head, and of its further line for the times of the slots. */
+const [HEAD, LINE] = [74, 17];
 /** With less room, the times get a chart of their own below the grid. */
 const TIMES_WIDTH_MIN = 240;
-
-/** Return whether no two of these flows have their slot on one day. @param {Api.ComparedFlow[]} flows */
-const isDaily = (flows) =>
-  flows.length > 1 && new Set(flows.map(({ scheduled_for }) => dateText(scheduled_for))).size === flows.length;
-
-/** Return what one flow is called: "night", "day" or "flow". @param {Api.ComparedFlow[]} flows */
-export function unitOf(flows) {
-  const hour = new Date(flows[0].scheduled_for).getHours();
-  return !isDaily(flows) ? "flow" : hour < 6 || hour >= 20 ? "night" : "day";
-}
 
 /** @param {string} state @param {number} x @param {number} y */
 function cell(state, x, y) {
@@ -66,29 +64,32 @@ export function legend() {
   return h("div", { class: "legend end" }, entries);
 }
 
-/** @param {FlowData} data @param {number} room */
+/** Draw the grid, or two of them in a narrow window. @param {FlowData} data @param {number} room */
 export function grid(data, room) {
-  const { flow, comparison, step: chosen } = data;
-  const names = flow.steps.map(({ job }) => stepName(flow, job));
+  const { flow, comparison, steps, step: chosen } = data;
+  const names = steps.map(({ job }) => stepName(flow, job));
   const left = MARGIN + 10 + Math.max(70, ...names.map((name) => textWidth(name, LABEL_FONT)));
   const right = left + comparison.flows.length * COLUMN;
-  const height = TOP + flow.steps.length * ROW + 4;
-  /** @param {number} width @param {string} label @param {...import("../lib/dom.js").Child} marks */
-  const withNames = (width, label, ...marks) =>
-    chart(
-      { width, height, label },
-      svg("rect", { class: "live soft", y: TOP + flow.steps.indexOf(chosen) * ROW, width, height: ROW, rx: 6 }),
-      flow.steps.map(({ job }, row) =>
-        mark(
-          job,
-          href("flow", flow.id, { step: job }),
-          svg("text", { class: "label", x: MARGIN, y: TOP + row * ROW + 21 }, names[row]),
-        ),
-      ),
-      marks,
+  const top = HEAD + (datesOf(comparison.flows).needTimes ? LINE : 0);
+  const chosenY = steps.findIndex(({ job }) => job === chosen.job) * ROW;
+  /** @param {number} width @param {string} label @param {...Part} parts */
+  function withNames(width, label, ...parts) {
+    const labels = steps.map(({ job }, row) =>
+      mark(job, stepHref(flow.id, job), svg("text", { class: "label", x: MARGIN, y: row * ROW + 21 }, names[row])),
     );
-  if (room - right >= TIMES_WIDTH_MIN)
-    return withNames(room, "Outcomes and times", outcomes(data, comparison.flows, left), times(data, right + 20, room));
+    const band = svg("rect", { class: "live soft chosen", y: chosenY, width, height: ROW, rx: 6 });
+    const [heads, rows] = [parts.map((part) => part.head), parts.map((part) => part.rows)];
+    return h(
+      "div",
+      { class: "nights", key: label, tabindex: 0, role: "group", "aria-label": label },
+      h("div", { class: "dates" }, chart({ width, height: top, label: "Slots" }, heads)),
+      chart({ width, height: steps.length * ROW + 4, label: "Steps" }, band, labels, rows),
+    );
+  }
+  if (room - right >= TIMES_WIDTH_MIN) {
+    const parts = [outcomes(data, comparison.flows, { left, top }), times(data, { left: right + 20, right: room })];
+    return withNames(room, "Outcomes and times", ...parts);
+  }
   // As many flows as fit, with the chosen one among them.
   const count = Math.max(1, Math.floor((room - left - MARGIN) / COLUMN));
   const first = Math.min(
@@ -98,64 +99,100 @@ export function grid(data, room) {
   const fitting = comparison.flows.slice(first, first + count);
   const width = Math.max(room, left + TIMES_WIDTH_MIN - 40);
   return [
-    withNames(Math.max(room, left + fitting.length * COLUMN), "Outcomes", outcomes(data, fitting, left)),
-    withNames(width, "Times", times(data, left, width)),
+    withNames(Math.max(room, left + fitting.length * COLUMN), "Outcomes", outcomes(data, fitting, { left, top })),
+    withNames(width, "Times", times(data, { left, right: width })),
   ];
 }
 
-/** @param {FlowData} data @param {Api.ComparedFlow[]} flows @param {number} left */
-function outcomes({ flow, step: chosen }, flows, left) {
-  const longest = Math.max(1, ...flows.map(({ duration_ms }) => duration_ms ?? 0));
-  const byDay = isDaily(flows);
-  const current = flows.findIndex(({ id }) => id === flow.id);
-  const columns = flows.map(({ id, scheduled_for, state, duration_ms, steps, slow }, index) => {
-    const [x, slot, isCurrent] = [left + index * COLUMN, moment(scheduled_for), index === current];
-    const height = 6 + (36 * (duration_ms ?? 0)) / longest;
-    const tone = state === "succeeded" && slow.length ? "warn" : lookOf(state).tone;
-    const bar = svg("rect", { class: tone, x: x + 6, y: 46 - height, width: 10, height, rx: 2 });
-    // A time of day is as wide as two columns.
-    const label = byDay ? new Date(scheduled_for).getDate() : (index - current) % 2 === 0 && timeOfDay(scheduled_for);
-    const cells = flow.steps.map(({ job }, row) => {
-      const outcome = steps[job] === "succeeded" && slow.includes(job) ? "slow" : steps[job];
-      return (
-        outcome &&
-        mark(
-          `${slot} ${job}: ${lookOf(outcome).word}`,
-          href("flow", id, { step: job }),
-          cell(outcome, x + 3, TOP + row * ROW + 8.5),
-        )
-      );
-    });
+/**
+ * Draw the date of each column, and below it the times if the grid has a line for them.
+ * @param {Api.ComparedFlow[]} flows
+ * @param {{left: number, top: number, current: number}} place
+ */
+function slotLabels(flows, { left, top, current }) {
+  const { title, labels } = datesOf(flows);
+  /** @param {number} column @param {number} y @param {string} text @param {string | false} look */
+  const label = (column, y, text, look) =>
+    svg("text", { x: left + column * COLUMN, y, "text-anchor": "middle", class: look }, text);
+  const days = labels.map(({ text, first, count }) => {
+    const [x1, x2] = [left + first * COLUMN + 4, left + (first + count) * COLUMN - 4];
     return [
-      mark(
-        `${slot} ${lookOf(state).word}${duration_ms ? `, ${duration(duration_ms)}` : ""}`,
-        href("flow", id, { step: chosen.job }),
-        bar,
-      ),
-      label &&
-        svg("text", { x: x + COLUMN / 2, y: 65, "text-anchor": "middle", class: isCurrent && "live tone" }, label),
-      cells,
+      count > 1 && svg("path", { class: "edge", d: `M${x1} 66v3H${x2}v-3` }),
+      label(first + count / 2, 65, text, first <= current && current < first + count && "live tone"),
     ];
   });
-  const month = new Date(flow.scheduled_for).toLocaleString("en", { month: "long" });
+  // A time of day is as wide as two columns.
+  const slots = flows.map(
+    ({ scheduled_for }, index) =>
+      (index - current) % 2 === 0 &&
+      label(index + 0.5, 65 + LINE, timeOfDay(scheduled_for), index === current && "live tone halo"),
+  );
   return [
-    svg("text", { x: MARGIN, y: 34 }, "Whole flow"),
-    svg("text", { x: MARGIN, y: 65 }, byDay ? month : "Slot"),
-    columns,
+    svg("text", { x: MARGIN, y: 65 }, title),
+    days,
+    top > HEAD && [svg("text", { x: MARGIN, y: 65 + LINE }, "Slot"), slots],
+  ];
+}
+
+/**
+ * @param {FlowData} data
+ * @param {Api.ComparedFlow[]} flows
+ * @param {{left: number, top: number}} place
+ * @returns {Part}
+ */
+function outcomes({ flow, steps, step: chosen }, flows, { left, top }) {
+  const longest = Math.max(1, ...flows.map(({ duration_ms }) => duration_ms ?? 0));
+  const current = flows.findIndex(({ id }) => id === flow.id);
+  const bars = flows.map(({ id, scheduled_for, state, duration_ms, slow }, index) => {
+    const height = 6 + (36 * (duration_ms ?? 0)) / longest;
+    const tone = state === "succeeded" && slow.length ? "warn" : lookOf(state).tone;
+    return mark(
+      `${moment(scheduled_for)} ${lookOf(state).word}${duration_ms ? `, ${duration(duration_ms)}` : ""}`,
+      stepHref(id, chosen.job),
+      svg("rect", { class: tone, x: left + index * COLUMN + 6, y: 46 - height, width: 10, height, rx: 2 }),
+    );
+  });
+  const jobs = steps.map(({ job }) => job);
+  const columns = flows.map((each, index) => {
+    const x = left + index * COLUMN + 3;
+    const stamp = JSON.stringify([each, jobs, x, stepHref(each.id), moment(each.scheduled_for)]);
+    return memo(each.id, stamp, () => column(each, jobs, x));
+  });
+  // The frame of the chosen flow is one shape. Each of the two charts shows its part of it.
+  /** @param {number} y */
+  const cursor = (y) =>
     svg("rect", {
       class: "cursor",
       x: left + current * COLUMN,
-      y: 2,
+      y,
       width: COLUMN,
-      height: TOP + flow.steps.length * ROW - 2,
+      height: top + steps.length * ROW - 2,
       rx: 6,
-      "pointer-events": "none",
-    }),
-  ];
+    });
+  return {
+    head: [svg("text", { x: MARGIN, y: 34 }, "Whole flow"), bars, cursor(2), slotLabels(flows, { left, top, current })],
+    rows: [svg("g", {}, columns), cursor(2 - top)],
+  };
 }
 
-/** @param {FlowData} data @param {number} left @param {number} right */
-function times({ flow, comparison, run }, left, right) {
+/** @param {Api.ComparedFlow} flow @param {string[]} jobs @param {number} x */
+function column({ id, scheduled_for, steps, slow }, jobs, x) {
+  const slot = moment(scheduled_for);
+  const cells = jobs.map((job, row) => {
+    const outcome = steps[job] === "succeeded" && slow.includes(job) ? "slow" : steps[job];
+    return (
+      outcome && mark(`${slot} ${job}: ${lookOf(outcome).word}`, stepHref(id, job), cell(outcome, x, row * ROW + 8.5))
+    );
+  });
+  return svg("g", {}, cells);
+}
+
+/**
+ * @param {FlowData} data
+ * @param {{left: number, right: number}} place
+ * @returns {Part}
+ */
+function times({ flow, steps, comparison, run }, { left, right }) {
   const start = toMs(flow.started_at ?? flow.created_at);
   /** @param {{started_at: string | null, finished_at: string | null}} ran */
   const spanOf = ({ started_at, finished_at }) => (started_at ? [toMs(started_at), toMs(finished_at ?? now())] : []);
@@ -173,18 +210,14 @@ function times({ flow, comparison, run }, left, right) {
   const [axisLeft, axisRight] = [left + 16, right - 30];
   /** @param {number} at */
   const xOf = (at) => axisLeft + ((at - from) / (1.1 * (to - from))) * (axisRight - axisLeft);
-  const bottom = TOP + flow.steps.length * ROW;
   const margin = (to - from) / 20;
   const ticks = timeTicks(
     from - margin / 10,
     to + 2 * margin,
     Math.floor((axisRight - axisLeft) / (to - from > 300000 ? 42 : 62)),
-  ).map(({ at, label }) => [
-    svg("line", { x1: xOf(at), x2: xOf(at), y1: TOP - 2, y2: bottom }),
-    svg("text", { x: xOf(at), y: 65, "text-anchor": "middle" }, label),
-  ]);
-  const rows = flow.steps.map((step, row) => {
-    const y = TOP + row * ROW + 11;
+  );
+  const rows = steps.map((step, row) => {
+    const y = row * ROW + 11;
     /** @param {number[]} span @param {string} look */
     const bar = ([begin, end], look) =>
       begin &&
@@ -209,11 +242,13 @@ function times({ flow, comparison, run }, left, right) {
     ];
   });
   const day = moment(flow.scheduled_for, { day: true }).replace(/ \S+$/, "");
-  return [
-    svg("text", { x: left, y: 20, class: "label" }, `${capitalized(day)}, by time`),
-    svg("rect", { class: "usual", x: left, y: 30, width: 16, height: 8, rx: 2 }),
-    svg("text", { x: left + 22, y: 38 }, "when the step usually runs"),
-    ticks,
-    rows,
-  ];
+  return {
+    head: [
+      svg("text", { x: left, y: 20, class: "label" }, `${capitalized(day)}, by time`),
+      svg("rect", { class: "usual", x: left, y: 30, width: 16, height: 8, rx: 2 }),
+      svg("text", { x: left + 22, y: 38 }, "when the step usually runs"),
+      ticks.map(({ at, label }) => svg("text", { x: xOf(at), y: 65, "text-anchor": "middle" }, label)),
+    ],
+    rows: [ticks.map(({ at }) => svg("line", { x1: xOf(at), x2: xOf(at), y2: steps.length * ROW })), rows],
+  };
 }

@@ -5,10 +5,10 @@ import { cancelFlow, retryFlow, stepName } from "../actions/flows.js";
 import { schedule } from "../jobs/row.js";
 import { go, href, hrefWith, param } from "../lib/address.js";
 import { orProblem, Problem, part, query, read } from "../lib/api.js";
-import { h } from "../lib/dom.js";
+import { h, memo } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { counted, names, quoted, short } from "../lib/text.js";
-import { duration, roughDuration, toMs } from "../lib/time.js";
+import { duration, MINUTE, now, roughDuration, SECOND, toMs } from "../lib/time.js";
 import { Log } from "../log/log.js";
 import { button, segments } from "../parts/buttons.js";
 import { measured } from "../parts/charts.js";
@@ -17,23 +17,43 @@ import { menuButton } from "../parts/menu.js";
 import { badge, dotted, lookOf, muted, nameText, stateIcon, time } from "../parts/status.js";
 import { chosenAttempt, hasLog } from "../run/data.js";
 import { graph } from "./graph.js";
-import { grid, legend, unitOf } from "./grid.js";
+import { grid, legend } from "./grid.js";
+import { withoutSucceeded } from "./layout.js";
+import { stepHref } from "./links.js";
 import { outcomeOf, stepCounts } from "./list.js";
+import { dragToScroll, revealChosen } from "./scrolling.js";
+import { unitOf } from "./slots.js";
 
 /**
  * @typedef {object} FlowData
  * @property {Api.FlowView} flow
  * @property {Api.FlowComparison} comparison
+ * @property {Api.StepView[]} steps those that are shown
  * @property {Api.StepView} step the chosen one
+ * @property {boolean} isFitted
  * @property {Api.RunView} [run] the run of that step, if the cluster has it
  * @property {Api.JobSummary} [job] the first job, unless it was deleted
  */
 
+/** The heights for a graph. A small window leaves the rest to the grid. */
+const [GRAPH_HEIGHT_MIN, GRAPH_SHARE] = [230, 0.34];
+/** Steps that a fact of the chosen one links to. */
+const LINKS_MAX = 5;
+/** In a larger flow, the steps before the chosen one may be out of sight. */
+const SMALL_FLOW = 12;
+
+/** @param {Api.StepView} step */
+const hasFailed = ({ state }) => lookOf(state).tone === "bad";
+
 /** Return the step that the address names, or else the one that needs attention. @param {Api.FlowView} flow */
 function chosenStep({ steps }) {
-  /** @param {string} tone */
-  const first = (tone) => steps.find(({ state }) => lookOf(state).tone === tone);
-  return steps.find(({ job }) => job === param("step")) ?? first("bad") ?? first("live") ?? steps[0];
+  return (
+    steps.find(({ job }) => job === param("step")) ??
+    steps.find(hasFailed) ??
+    steps.find(({ state }) => state === "running") ??
+    steps.find(({ state }) => !["succeeded", "not_needed"].includes(state)) ??
+    steps[0]
+  );
 }
 
 /**
@@ -43,14 +63,16 @@ function chosenStep({ steps }) {
 export function flowView(id) {
   const log = new Log({ narrow: true });
   const shown = () => /** @type {FlowData | undefined} */ (live.data);
+  /** What was shown when the chosen step was last scrolled into sight. After that, the user scrolls. */
+  let revealed = "";
   /** @param {"earlier" | "later"} side */
   function openFlow(side) {
     const other = shown()?.comparison[side];
-    if (other) go(href("flow", other, { step: shown()?.step.job }));
+    if (other) go(stepHref(other, shown()?.step.job));
   }
   /** @param {number} by */
   function moveStep(by) {
-    const steps = shown()?.flow.steps ?? [];
+    const steps = shown()?.steps ?? [];
     const next = steps[steps.findIndex(({ job }) => job === (param("step") || shown()?.step.job)) + by];
     if (next) live.setParams({ step: next.job, attempt: "", line: "", q: "" });
   }
@@ -78,54 +100,26 @@ export function flowView(id) {
       const run = found instanceof Problem ? undefined : found;
       if (run && hasLog(run)) log.show(run.id, chosenAttempt(run));
       this.title = `Flow ${short(flow.job)}`;
-      return { flow, comparison, step, run, job: jobs[0] };
+      const steps = param("hide") ? withoutSucceeded(flow.steps, step.job) : flow.steps;
+      return { flow, comparison, steps, step, run, job: jobs[0], isFitted: Boolean(param("fit")) };
+    },
+    drawn() {
+      const wanted = [shown()?.step.job, param("fit"), param("hide")].join();
+      if (wanted === revealed) return;
+      revealed = wanted;
+      for (const box of document.querySelectorAll(".graph, .nights")) revealChosen(box);
+      const link = document.querySelector(".graph:focus-within [aria-current]");
+      if (link instanceof SVGElement) link.focus({ preventScroll: true });
     },
     draw(data) {
-      const { flow, comparison, step, run } = data;
+      const { flow, comparison, run } = data;
       const unit = unitOf(comparison.flows);
-      /** @param {string} label @param {"earlier" | "later"} side */
-      const turn = (label, side) =>
-        button({ label, scope: "read", class: "small", disabled: !comparison[side], onclick: () => openFlow(side) });
-      const slot = h("h2", {}, time(flow.scheduled_for, { day: true, capital: true }));
-      const steps = h(
-        "section",
-        { class: "section" },
-        h(
-          "header",
-          { class: "row" },
-          slot,
-          muted(stepCounts(flow)),
-          h("span", { class: "end" }),
-          turn("Earlier", "earlier"),
-          turn("Later", "later"),
-        ),
-        h(
-          "div",
-          { class: "graph" },
-          measured("graph", (width) => graph(flow, step.job, width)),
-        ),
-      );
-      const others = h(
-        "section",
-        { class: "section" },
-        h(
-          "header",
-          { class: "row" },
-          h("h2", {}, `${comparison.later ? "" : "Last "}${counted(comparison.flows.length, unit)}`),
-          legend(),
-        ),
-        h(
-          "div",
-          { class: "nights", tabindex: 0, role: "group", "aria-label": "Steps by slot" },
-          measured("grid", (width) => grid(data, width)),
-        ),
-      );
       return [
         header(data),
         h(
           "div",
           { class: "split wide flow" },
-          h("div", { class: "pane" }, steps, others),
+          h("div", { class: "pane" }, graphSection(data, openFlow), gridSection(data, unit)),
           h("aside", { class: "pane", "aria-label": "Step" }, stepFacts(data), run && hasLog(run) && log.draw()),
         ),
         foot(
@@ -138,6 +132,71 @@ export function flowView(id) {
       ];
     },
   };
+}
+
+/**
+ * Draw a chart again only if it can have changed, since that of a large flow has thousands of elements.
+ * @param {FlowData} data
+ * @param {(width: number) => import("../lib/dom.js").Child} drawAt
+ */
+function chartOf(data, drawAt) {
+  const clock = Math.floor(now() / (data.flow.finished_at ? MINUTE : SECOND));
+  return measured("chart", (width) =>
+    memo("content", JSON.stringify([data, width, innerHeight, clock, param("hide")]), () =>
+      h("div", {}, drawAt(width)),
+    ),
+  );
+}
+
+/** @param {FlowData} data @param {(side: "earlier" | "later") => void} openFlow */
+function graphSection(data, openFlow) {
+  const { flow, comparison } = data;
+  /** @param {string} label @param {"earlier" | "later"} side */
+  const turn = (label, side) =>
+    button({ label, scope: "read", class: "small", disabled: !comparison[side], onclick: () => openFlow(side) });
+  /** @param {string} label @param {string} name of its param @param {string} value */
+  function toggle(label, name, value) {
+    const onclick = () => live.setParams({ [name]: param(name) ? "" : value });
+    return button({
+      label,
+      scope: "read",
+      class: `small ${name}`,
+      onclick,
+      props: { "aria-pressed": Boolean(param(name)) },
+    });
+  }
+  const canHide = param("hide") || new Set(flow.steps.map(({ state }) => state === "succeeded")).size === 2;
+  const room = () => Math.max(GRAPH_HEIGHT_MIN, Math.floor(GRAPH_SHARE * innerHeight));
+  const slot = h("h2", {}, time(flow.scheduled_for, { day: true, capital: true }));
+  const tools = h(
+    "div",
+    { class: "row graph-tools" },
+    toggle("Fit", "fit", "1"),
+    canHide && toggle("Hide succeeded", "hide", "succeeded"),
+  );
+  const buttons = h("div", { class: "row wrap end" }, tools, turn("Earlier", "earlier"), turn("Later", "later"));
+  return h(
+    "section",
+    { class: "section" },
+    h("header", { class: "row" }, slot, muted(stepCounts(flow)), buttons),
+    h(
+      "div",
+      { class: "graph", onpointerdown: dragToScroll },
+      chartOf(data, (width) => graph(data, { width, height: room() })),
+    ),
+  );
+}
+
+/** @param {FlowData} data @param {string} unit */
+function gridSection(data, unit) {
+  const { flows, later } = data.comparison;
+  const title = h("h2", {}, `${later ? "" : "Last "}${counted(flows.length, unit)}`);
+  return h(
+    "section",
+    { class: "section grid" },
+    h("header", { class: "row" }, title, legend()),
+    chartOf(data, (width) => grid(data, width)),
+  );
 }
 
 /** @param {FlowData} data */
@@ -177,10 +236,31 @@ function header({ flow, comparison, step, job }) {
 
 /** Return the steps that did not run because of this one. @param {Api.FlowView} flow @param {Api.StepView} step */
 function blockedBy({ steps }, step) {
-  const blocked = new Set(lookOf(step.state).tone === "bad" ? [step.job] : []);
+  const blocked = new Set(hasFailed(step) ? [step.job] : []);
   for (const { job, state, after } of steps)
     if (state === "skipped" && after.some((key) => blocked.has(key))) blocked.add(job);
   return [...blocked].slice(1);
+}
+
+/** Draw links to the other steps that have failed, the later ones first. @param {Api.FlowView} flow @param {Api.StepView} step */
+function otherFailures(flow, step) {
+  const place = flow.steps.indexOf(step);
+  const failed = [...flow.steps.slice(place + 1), ...flow.steps.slice(0, place)].filter(hasFailed);
+  return stepLinks(
+    flow,
+    failed.map(({ job }) => job),
+  );
+}
+
+/** @param {Api.FlowView} flow @param {string[]} jobs */
+function stepLinks(flow, jobs) {
+  const links = jobs
+    .slice(0, LINKS_MAX)
+    .map((job, index) => [
+      index > 0 && ", ",
+      h("a", { class: "link", href: stepHref(flow.id, job) }, stepName(flow, job)),
+    ]);
+  return jobs.length > 0 && [links, jobs.length > LINKS_MAX && ` and ${jobs.length - LINKS_MAX} more`];
 }
 
 /** @param {FlowData} data */
@@ -214,11 +294,13 @@ function stepFacts({ flow, comparison, step, run }) {
     facts([
       ["Ran", started_at && [time(started_at), nodes && ` on ${nodes}`, took]],
       [lookOf(step.state).word, !step.reason_code.startsWith("exit") && step.reason],
+      flow.steps.length > SMALL_FLOW && ["After", stepLinks(flow, step.after)],
       [
         "Blocks",
         blocked && `${stepName(flow, blocked)}${later.length ? ` and ${counted(later.length, "later step")}` : ""}`,
       ],
-      ["Same error", same && h("a", { href: href("flow", same.id, { step: step.job }) }, time(same.scheduled_for))],
+      [hasFailed(step) ? "Also failed" : "Failed", otherFailures(flow, step)],
+      ["Same error", same && h("a", { href: stepHref(same.id, step.job) }, time(same.scheduled_for))],
       Boolean(step.result) && ["Result", pairs(step.result)],
       Object.keys(flow.params).length > 0 && ["Params", pairs(flow.params)],
       ["Run", step.run && !(run && hasLog(run)) && h("a", { class: "link", href: href("run", step.run) }, "Open")],

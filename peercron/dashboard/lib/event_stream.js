@@ -1,6 +1,6 @@
 // Follows the events of the cluster. It uses fetch, because EventSource cannot send a token.
 
-import { Problem, readText, send } from "./api.js";
+import { Problem, query, readText, send } from "./api.js";
 
 /** The stream has a heartbeat every 5 s. After this time without one, it is broken. */
 const SILENCE_MS = 12000;
@@ -74,12 +74,12 @@ export class EventStream {
 
 /**
  * Read the newest events of a kind, the oldest first.
- * @param {string} kind
+ * @param {string} kind "": of all kinds
  * @param {AbortSignal} signal
  * @returns {Promise<Api.EventView[]>}
  */
 export async function newestEvents(kind, signal) {
-  const lines = (await readText(`/v1/events?follow=0&last=${EVENTS_KEPT}&kind=${kind}`, signal)).split("\n");
+  const lines = (await readText(`/v1/events${query({ follow: 0, last: EVENTS_KEPT, kind })}`, signal)).split("\n");
   return lines
     .flatMap((line) => (line.startsWith("data: {") ? JSON.parse(line.slice(6)) : []))
     .filter((event) => event.kind);
