@@ -95,6 +95,8 @@ _VAGUE: Final = _any_of(
     r"^rsync error: |^fatal: Could not read from remote|^error: (?:aborting due|could not compile)",
     r"\b(?:Segmentation fault|Killed)\b",
 )
+#: The form in which the tools of Unix complain: "gzip: stdin: not in gzip format".
+_COMPLAINT: Final = _any_of(r"[a-z][\w.+-]*+: [^\s:]++: \w")
 _CLEAN_UP: Final = _any_of(r"(?:^|: )(?:rm|rmdir|kill|umount): ")
 
 
@@ -138,9 +140,10 @@ def _rank(text: str, *, is_indented: bool) -> Rank:
     # An indented row is mostly source code, or a field of an exception.
     if is_indented and not _EXCEPTION.match(text) and not (has_cause and text[-1] not in ",;'\"{"):
         return Rank.TRAILER
-    if not (has_cause or _ERROR_WORDS.search(text)) or (_HARMLESS.search(text) and not _EXCEPTION.match(text)):
+    is_error = has_cause or _ERROR_WORDS.search(text)
+    if not (is_error or _COMPLAINT.match(text)) or (_HARMLESS.search(text) and not _EXCEPTION.match(text)):
         return Rank.PLAIN
-    is_vague = _CLEAN_UP.search(text) or (not has_cause and _VAGUE.search(text))
+    is_vague = not is_error or _CLEAN_UP.search(text) or (not has_cause and _VAGUE.search(text))
     return Rank.VAGUE if is_vague else Rank.CAUSE
 
 
