@@ -50,7 +50,7 @@ class GivenTime:
         return instant_text(self.period(zone).last)
 
 
-class Time(click.ParamType):
+class Time(click.ParamType[GivenTime]):
     """The type of each option for an instant. `is_future`: a duration or a time of day lies ahead."""
 
     name = "time"

@@ -201,7 +201,7 @@ def print_table(options: Options, pages: Iterable[Sequence[R]], columns: Sequenc
 def _with_zone(options: Options, column: Column[R], cells: Sequence[str]) -> Column[R]:
     """Add the output's zone to the title of a column of instants. In UTC, the Z of each instant is name enough."""
     instant = next((found[1] for found in map(_INSTANT_CELL.fullmatch, cells) if found), None)
-    if column.below or instant is None or options.zone.name == "UTC":
+    if column.below or column.min_width or instant is None or options.zone.name == "UTC":
         return column
     from datetime import datetime
 

@@ -97,7 +97,7 @@ def list_jobs(state: str | None, sort: str | None, **filters: str | None) -> Non
     columns: tuple[Column[JobView], ...] = (
         Column("NAME", lambda row: str(row["name"] if row["namespace"] == "default" else row["key"])),
         Column("KIND", _kind, priority=4),
-        Column("SCHEDULE", lambda row: _schedule(row, options)),
+        Column("SCHEDULE", lambda row: in_zone(trigger_text(row)) if "at" in row else trigger_text(row)),
         Column("NEXT", lambda row: _next(row, options), priority=1, min_words=2),
         Column("LAST", lambda row: _last(row, options), min_words=1),
         Column(
@@ -145,10 +145,6 @@ def trigger_text(row: JobView) -> str:
         return f"on {next(iter(row['on']))}"
     triggers = (f"{key} {row.get(key)}" for key in ("every", "at", "when", "queue") if key in row)
     return next(triggers, "webhook" if row.get("webhook") else "–")
-
-
-def _schedule(row: JobView, options: Options) -> str:
-    return f"at {options.zone.word(at)}" if (at := row.get("at")) else trigger_text(row)
 
 
 def _next(row: JobView, options: Options) -> str:

@@ -222,9 +222,11 @@ def _shard(shard: ShardView) -> str:
 def _attempt(attempt: AttemptView) -> str:
     code = f", exit {attempt['exit_code']}" if attempt["exit_code"] is not None else ""
     times = in_zone(" – ".join(filter(None, (attempt["started_at"], attempt["finished_at"]))))
+    times = times.replace(f" {options_of().zone.name} – ", " – ")
     code += ", disconnected" if attempt.get("disconnected") else ""
     text = f"{attempt['state']} on {attempt['node']}{code}, token {attempt['token']}  {times}"
-    text += f"  ({in_zone(attempt['reason'])})" if attempt["reason"] else ""
+    if why := "; ".join(filter(None, (attempt["reason"], attempt["note"]))):
+        text += f"  ({in_zone(why)})"
     if peak_bytes := attempt.get("peak_bytes"):  # release 0.2.0 does not measure it
         text += f"  CPU {short_duration(attempt['cpu_ms'] or 0)}, memory {bytes_text(peak_bytes)}"
     return f"{text}  why this node: {in_zone(attempt['why'])}" if attempt["why"] else text

@@ -25,6 +25,7 @@ from peercron.cli.cluster.demo.jobs import FAILING, RUN_AT_START, set_up_shop, s
 from peercron.cli.cluster.demo.nodes import DemoNode, NodeEnded, ended_on_exit, make_nodes
 from peercron.cli.cluster.demo.output import attempt_line, local_time, start_of
 from peercron.cli.errors import FAILED, OK
+from peercron.cli.terminal.time_zones import zone_of_host
 from peercron.client import Connection
 from peercron.clock import SystemClock
 from peercron.core.limits import LEDGER_KEPT_PER_JOB
@@ -166,6 +167,7 @@ class Scenario:
         add, repair = "job add hi --every 3s --shell 'echo hi'", "job rollback billing/charge 1"
         for args in ("status", "job list", "job logs -f hello", add, repair):
             self._print(f"  {command} {address}{args}")
+        self._print(f"times are in {zone_of_host().name}")
         self._print(f"end with Ctrl-C{'' if self.for_s is None else f', or wait {self.for_s:g} s'}")
         self._print()
 

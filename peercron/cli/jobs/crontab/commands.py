@@ -240,11 +240,17 @@ def _rows(crontab_file: CrontabFile) -> Iterator[dict[str, Any]]:
 
 
 def _print_lines(rows: list[dict[str, Any]], *, explain: bool) -> None:
+    """Print the rows, with all next runs in the time zone of the first job."""
+    options = options_of()
+    options.use_zone(next((row["timezone"] for row in rows if row["job"]), "UTC"))
+    zone = options.zone
     for row in rows:
         print_line(f"line {row['line']}: {_result_text(row['result'])}{' as ' * bool(row['job'])}{row['job']}")
         if row["job"]:
-            print_line(f"    when     {row['in_words']}")
-            print_line(f"    next     {_local_time(row['next'], row['timezone'])} {row['timezone']}")
+            other_zone = f", {row['timezone']}" * (row["timezone"] != zone.name)
+            following = f"{zone.local(row['next']):%Y-%m-%d %H:%M} {zone.name}" if row["next"] else "–"
+            print_line(f"    when     {row['in_words']}{other_zone}")
+            print_line(f"    next     {following}")
             print_line(f"    user     {row['user'] or 'the user of the node'}")
             print_line(f"    command  {row['command']}")
         if row.get("mailto"):
@@ -255,12 +261,3 @@ def _print_lines(rows: list[dict[str, Any]], *, explain: bool) -> None:
             print_line(f"    sets     {', '.join(f'{name}={value}' for name, value in row['env'].items())}")
         for note in row["notes"]:
             print_line(f"    note     {note}")
-
-
-def _local_time(instant: str | None, timezone: str) -> str:
-    from datetime import datetime
-    from zoneinfo import ZoneInfo
-
-    if instant is None:
-        return "–"
-    return datetime.fromisoformat(instant).astimezone(ZoneInfo(timezone)).strftime("%Y-%m-%d %H:%M")
