@@ -82,8 +82,8 @@ class Layout:
         return lines
 
     def _label(self, n: int) -> str:
-        title = self.columns[n].title
-        return " " * GAP + f"{title.lower()}: " * bool(title)
+        title, parenthesis, zone = self.columns[n].title.partition(" (")
+        return " " * GAP + f"{title.lower()}{parenthesis}{zone}: " * bool(title)
 
     def _shown(self, n: int, text: str) -> str:
         if n in self.shortened:
