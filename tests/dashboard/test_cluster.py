@@ -160,7 +160,8 @@ async def stops_the_rolling_run(page, scene):
 
 async def shows_findings_and_events(page):
     await page.click(".tabs a", "Findings")
-    await page.says(".findings", f"peercron job logs {jobs.FX_RATES}")
+    await page.says(".findings", jobs.REFUSED)
+    await page.says(".findings", "peercron flow retry")
     await go(page, "events")
     await page.says(".tabs [aria-current]", "Events")
     await page.choose(".toolbar select", "Group")
