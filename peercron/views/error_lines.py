@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
@@ -13,8 +14,11 @@ from peercron.system.text.credentials import without_run_tokens
 
 ERROR_LINE_LENGTH_MAX: Final = 1_000
 FAILURES: Final = frozenset({RunState.FAILED, RunState.TIMED_OUT, RunState.LOST})
+#: Maximum number of cached error lines. A page asks for the same ones every few seconds.
+LINES_KEPT: Final = 1_024
 
 
+@lru_cache(maxsize=LINES_KEPT)
 def error_line(output: str, chars_max: int = ERROR_LINE_LENGTH_MAX) -> ErrorLine:
     r"""Return the error line of an output, or of the `last_line` of a history row, as plain text without run tokens.
 
