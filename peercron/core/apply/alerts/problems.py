@@ -35,6 +35,8 @@ FAILURES = frozenset({RunState.FAILED, RunState.TIMED_OUT, RunState.LOST})
 BRIEF_MS = 60_000
 #: Kinds of problems to which BRIEF_MS applies: MISSED, and all kinds that are not about a job.
 _CAN_BE_BRIEF = frozenset(ProblemKind) - (OF_JOBS - {ProblemKind.MISSED})
+#: From this feature level on, a second silence of a pattern does not shorten the first.
+LONGER_SILENCE_LEVEL = 5
 
 
 def note_missed_slot(state: ClusterState, job_uid: str, run_id: str, reason: str) -> None:
@@ -68,25 +70,27 @@ def note_node(state: ClusterState, name: str, *, lost: bool) -> None:
 def silence_alerts(state: ClusterState, command: SilenceAlerts) -> Verdict:
     """During the next `for_ms`, send no notices about jobs, nodes and queues whose names match a pattern.
 
-    If `for_ms` is 0, end the silence.
+    If `for_ms` is 0, end the silence. Returns when the silence ends: a longer one of the same pattern stays.
     """
     pattern, until_ms = command.pattern, min(state.now_ms + command.for_ms, INSTANT_MS_MAX)
     if not is_printable(pattern, state.level) or not pattern or len(pattern) > KEY_BYTES_MAX or command.for_ms < 0:
         return refuse(state.index, Refusal.INVALID, "invalid_silence", KEY_BYTES_MAX)
     silences = {each: silence for each, silence in state.silences.items() if silence.until_ms > state.now_ms}
-    silences.pop(pattern, None)
+    present = silences.pop(pattern, None)
     if len(command.why) > REASON_LENGTH_MAX:
         return refuse(state.index, Refusal.INVALID, "chars_max", "why", REASON_LENGTH_MAX)
     if command.for_ms:
         if len(silences) >= SILENCES_MAX:
             return refuse(state.index, Refusal.LIMIT, "too_many_silences", SILENCES_MAX)
         silences[pattern] = Silence(until_ms, command.why)
+        if present is not None and present.until_ms > until_ms and state.level >= LONGER_SILENCE_LEVEL:
+            silences[pattern] = present
         waiting = {name: waiting_notices(state, name) for name in state.channels}
         for name, problem in state.problems.items():
             if problem.told and matches(pattern, problem.subject) and withdraw(state, problem, waiting):
                 state.problems[name] = replace(problem, told=(), told_ms=0)
     state.silences = silences
-    return Done(state.index, until_ms if command.for_ms else 0)
+    return Done(state.index, silences[pattern].until_ms if command.for_ms else 0)
 
 
 def open_problem(

@@ -346,6 +346,22 @@ def test_a_silence_postpones_notices_to_its_end() -> None:
     assert pending(state) == [(OPENED, "default/backup", 1)]
 
 
+@pytest.mark.parametrize(
+    ("level", "hours", "kept"),
+    [
+        (5, 1, Silence(NOW + 168 * HOUR, "new disks")),
+        (5, 200, Silence(NOW + 200 * HOUR, "deploy")),
+        (4, 1, Silence(NOW + HOUR, "deploy")),
+    ],
+)
+def test_a_second_silence_does_not_shorten_the_first(level: int, hours: int, kept: Silence) -> None:
+    state = with_channel()
+    state.level = level
+    done(state, SilenceAlerts("backup", 168 * HOUR, "new disks"))
+    assert done(state, SilenceAlerts("backup", hours * HOUR, "deploy")).value == kept.until_ms
+    assert state.silences == {"backup": kept}
+
+
 def test_a_silence_can_be_ended_and_ended_silences_make_room(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(problems, "SILENCES_MAX", 2)
     state = with_channel()
