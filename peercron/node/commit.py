@@ -27,9 +27,11 @@ async def propose(node: NodePort, command: Command, once: Once | None = None, by
     """
     if (refusal := oversize(command)) is not None:
         raise Refused(*refusal)
+    is_data = type(command) in DATA_CHANGES
+    change = change_of(node.state, command) if log.isEnabledFor(logging.DEBUG) or not is_data else None
     done = await node.propose(command, TIMEOUT_S, once, by)
-    if log.isEnabledFor(logging.DEBUG) or type(command) not in DATA_CHANGES:
-        log_change(*change_of(command), by, is_data=type(command) in DATA_CHANGES)
+    if change is not None:
+        log_change(*change, by, is_data=is_data)
     return done
 
 

@@ -135,7 +135,7 @@ async def _adopt(node: NodePort, command: AdoptSnapshot, by: str) -> Done:
     except NoLeader:
         # A leader may have committed one of the tries and failed before it could answer.
         raise OutcomeUnknown from None
-    log_change(*change_of(command), by)
+    log_change(*change_of(node.state, command), by)
     return done
 
 

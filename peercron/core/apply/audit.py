@@ -12,16 +12,25 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands import COMMANDS, Command
 from peercron.core.commands.alerts import RouteAlerts
+from peercron.core.commands.application_jobs import DeclareJob
 from peercron.core.commands.audit import RecordChange
-from peercron.core.commands.jobs import ApplyJobs, PutJob
+from peercron.core.commands.jobs import ApplyJobs, MoveJob, PutJob
+from peercron.core.commands.members import ConfirmDown, DrainMember
+from peercron.core.commands.message_queues import AckItems, ExtendDelivery, NackItems
+from peercron.core.commands.tokens import CreateToken
+from peercron.core.commands.workers import RemoveWorker
 from peercron.core.limits import NAME_LENGTH_MAX
+from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.reasons import shortened
 from peercron.units import counted
 
 #: The commands that change application data; see `Command.is_data`.
 DATA_CHANGES: Final = frozenset(kind for kind in COMMANDS if kind.is_data)
-#: Fields that name what a command acts on. The audit log uses the first of them that the command has.
-_NAMES: Final = ("key", "name", "run_id", "flow_id", "address", "member", "restore_id", "pattern")
+#: Fields that name what a command acts on. The audit log uses the first of them that is not empty.
+_NAMES: Final = (
+    *("name", "key", "run_id", "flow_id", "address", "member", "restore_id", "pattern"),
+    *("group", "label", "client", "file_id", "upload"),
+)
 
 
 def apply_for(state: ClusterState, by: str, command: Command, change: Callable[[], Verdict]) -> Verdict:
@@ -35,6 +44,7 @@ def apply_for(state: ClusterState, by: str, command: Command, change: Callable[[
     state.actor = by  # revisions store their author, also on a member that keeps no events
     if events is not None:
         events.actor = by
+    what, name = change_of(state, command)
     verdict = change()
     state.actor = ""
     if events is None:
@@ -42,7 +52,6 @@ def apply_for(state: ClusterState, by: str, command: Command, change: Callable[[
     events.actor = ""
     # A repeated request leaves the index unchanged, and must not get a second audit entry.
     if type(verdict) is Done and state.index != index:
-        what, name = change_of(command)
         events.audit.add(state.index, state.now_ms, what, name, by, is_data=command.is_data)
         state.notify("event", "", "")
     return verdict
@@ -56,24 +65,40 @@ def record_change(state: ClusterState, command: RecordChange) -> Verdict:
     return Done(state.index)
 
 
-def change_of(command: Command) -> tuple[str, str]:
+def change_of(state: ClusterState, command: Command) -> tuple[str, str]:
     """Return the command's action and the name of the resource that it acts on, for the audit log.
 
+    Call it before the command is applied, because the command may remove the row that has the name.
+
     >>> from peercron.core.commands.shared_state import PutKey
-    >>> change_of(PutKey("default", "stock", b"10"))
+    >>> change_of(ClusterState(), PutKey("default", "stock", b"10"))
     ('put_key', 'default/stock')
     """
-    if isinstance(command, PutJob):
-        return "put_job", f"{command.definition.namespace}/{command.definition.name}"
     if isinstance(command, RecordChange):
         return command.what, command.name
-    if isinstance(command, ApplyJobs):
-        return "apply_jobs", counted(len(command.definitions), "job")
-    if isinstance(command, RouteAlerts):
-        return "route_alerts", ", ".join(command.channels)
-    name = next((str(getattr(command, field)) for field in _NAMES if hasattr(command, field)), "")
-    namespace = getattr(command, "namespace", "")
-    return _snake_case(type(command).__name__), f"{namespace}/{name}" if namespace else name
+    if isinstance(command, AckItems | NackItems | ExtendDelivery):
+        name = delivery.queue if (delivery := state.deliveries.get(command.token)) is not None else ""
+    elif isinstance(command, ConfirmDown | DrainMember | RemoveWorker):
+        name = name_of(state, command.member)
+    else:
+        name = _name_in(command)
+    return _snake_case(type(command).__name__), name
+
+
+def _name_in(command: Command) -> str:
+    match command:
+        case PutJob() | DeclareJob():
+            return command.definition.key
+        case ApplyJobs():
+            return counted(len(command.definitions), "job")
+        case MoveJob():
+            return f"{command.key} to {command.namespace}/{command.name}"
+        case RouteAlerts():
+            return ", ".join(command.channels)
+        case CreateToken():  # its namespace limits the token, and is no part of the name
+            return command.name
+    name = next((str(value) for field in _NAMES if (value := getattr(command, field, ""))), "")
+    return "/".join(filter(None, (getattr(command, "namespace", ""), name)))
 
 
 @cache

@@ -11,10 +11,15 @@ from peercron.core.command_result import Done
 from peercron.core.commands import Command, Proposal
 from peercron.core.commands.alerts import RouteAlerts, SilenceAlerts
 from peercron.core.commands.audit import RecordChange
-from peercron.core.commands.jobs import ApplyJobs, PutJob
+from peercron.core.commands.jobs import ApplyJobs, MoveJob, PutJob
+from peercron.core.commands.leases import OpenClient
+from peercron.core.commands.members import ConfirmDown
+from peercron.core.commands.message_queues import AckItems, PutItem, ReceiveItems
 from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.commands.runs import RetryFlow
 from peercron.core.commands.shared_state import PutKey
+from peercron.core.commands.tokens import CreateToken
+from peercron.core.commands.workers import RemoveOfflineWorkers
 from peercron.core.limits import EVENTS_KEPT
 from peercron.core.model.event_log import SLACK, Event, EventLog
 from tests.core.builders import NOW, cluster, definition
@@ -77,10 +82,24 @@ def test_changes_of_data_do_not_displace_other_changes(state: ClusterState) -> N
         (RetryFlow("8/1"), ("retry_flow", "8/1")),
         (SilenceAlerts("etl-*", 5), ("silence_alerts", "etl-*")),
         (RouteAlerts(("ops", "dba")), ("route_alerts", "ops, dba")),
+        (PutItem("crm", "mail", b"1"), ("put_item", "crm/mail")),
+        (PutItem("crm", "mail", b"1", key="order-7", group="vip"), ("put_item", "crm/mail")),
+        (MoveJob("crm/old", "shop", "new"), ("move_job", "crm/old to shop/new")),
+        (CreateToken("ci", "digest", (), namespace="crm"), ("create_token", "ci")),
+        (OpenClient("mailer", 5_000, "crm"), ("open_client", "crm/mailer")),
+        (RemoveOfflineWorkers("web"), ("remove_offline_workers", "web")),
+        (ConfirmDown("id-a"), ("confirm_down", "a")),
     ],
 )
 def test_the_audit_log_names_the_change_and_its_object(command: Command, expected: tuple[str, str]) -> None:
-    assert change_of(command) == expected
+    assert change_of(cluster("a"), command) == expected
+
+
+def test_the_end_of_a_delivery_names_its_queue(state: ClusterState) -> None:
+    assert propose(state, 10, PutItem("crm", "mail", b"1"))
+    assert propose(state, 11, ReceiveItems("crm", "mail"))
+    assert propose(state, 12, AckItems(*state.deliveries))
+    assert [event.name for event in audit(state)] == ["crm/mail"] * 3
 
 
 def test_waiting_readers_of_events_learn_of_each_change(state: ClusterState) -> None:
