@@ -18,8 +18,9 @@ from peercron.core.limits import GAP_SLOTS_MAX, SLOTS_PER_FIRE_MAX
 from peercron.core.model.jobs import Cursor, Job
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
+from peercron.core.model.triggers import AtTrigger
 from peercron.core.queries.application_jobs import is_application_job
-from peercron.core.queries.misfire_and_overlap import Gap, misses
+from peercron.core.queries.misfire_and_overlap import Gap, misses, window_ms
 from peercron.core.queries.pauses import paused_until_ms
 from peercron.core.reasons import coded
 
@@ -28,6 +29,8 @@ NO_LEADER = coded("no_leader")
 #: says whether the job or the cluster was paused. From this feature level on, that refers to the time when the slots
 #: were due. At older levels, it refers to the time when the entry is written.
 PAUSES_LEVEL = 3
+#: From this feature level on, a slot that a user has put into the past is not blamed on a missing leader.
+PAST_SLOTS_LEVEL = 5
 
 
 @applies(Fire)
@@ -75,6 +78,11 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
     _decide_unlisted_slots(state, job, command, own_ends_ms, pause_ends_ms)
     out = dict(command.left_out)
     due = tuple(slot for slot in command.slots if slot > pause_ends_ms and slot not in out)
+    if due and (why := _already_past(state, job, due[0])):
+        # The cluster has missed nothing. So nobody gets an alert, and no flow begins.
+        run_id = ledger.run_id_of_slot(job.uid, due[0])
+        ledger.record_slot(state, job.uid, run_id, due[0], RunState.SKIPPED, why, flow=None)
+        due = due[1:]
     gap = Gap(cursor.gap_walked, cursor.gap_fired, command.later)
     missed = misses(due, gap=gap, misfire=job.definition.misfire, period_ms=command.period_ms, now_ms=state.now_ms)
     for slot_ms in command.slots:
@@ -94,6 +102,14 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
         note_missed_slot(state, job.uid, run_id, _outcome_without_run(command, due[-1], missed[-1])[1])
     state.cursors[job.uid] = _moved(cursor, command, walked=len(due), fired=len(chosen))
     return sum(admit(state, job, ledger.run_id_of_slot(job.uid, slot_ms), slot_ms) for slot_ms in chosen)
+
+
+def _already_past(state: ClusterState, job: Job, slot_ms: int) -> str:
+    """Return a reason if the job's only slot was already too old for a run when the job was defined. Else return ""."""
+    if not isinstance(job.definition.trigger, AtTrigger) or state.level < PAST_SLOTS_LEVEL:
+        return ""
+    window = window_ms(job.definition.misfire, 0)
+    return coded("already_past", window) if job.updated_ms - slot_ms > window else ""
 
 
 def _moved(cursor: Cursor, command: Fire, *, walked: int, fired: int) -> Cursor:

@@ -38,6 +38,7 @@ LABEL_BY_CODE: Final[dict[str, str]] = {
     "calendar_not_included": "calendar",
     "calendar_had_turn": "calendar",
     "misfire_window": "misfire",
+    "already_past": "misfire",
     "misfire_latest": "misfire",
     "misfire_earliest": "misfire",
     "misfire_max": "misfire",

@@ -10,6 +10,7 @@ from dataclasses import replace
 from itertools import islice
 
 from peercron.core import placement
+from peercron.core.apply.due_slots import PAST_SLOTS_LEVEL
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands import Command
@@ -90,7 +91,7 @@ class Planner:
         one batch.
         """
         self._state = state
-        self._leading_since_ms = leading_since_ms
+        self._leading_since_ms, self._first_index = leading_since_ms, state.index
         state.changed_jobs = {}
         self._roster_revision = state.roster_revision
         self._now_ms = state.now_ms
@@ -293,10 +294,11 @@ class Planner:
 
     def _fire(self, uid: str) -> Fire | None:
         job, cursor, calendars = self._state.jobs[uid], self._state.cursors[uid], self._state.calendars
+        # A calendar that was changed under this leader may have moved a slot into the time before it.
+        is_moved = cursor.calendars_index > self._first_index and self._state.level >= PAST_SLOTS_LEVEL
+        since_ms = 0 if is_moved else self._leading_since_ms
         try:
-            fire = next_fire(
-                job, cursor, now_ms=self._now_ms, leading_since_ms=self._leading_since_ms, calendars=calendars
-            )
+            fire = next_fire(job, cursor, now_ms=self._now_ms, leading_since_ms=since_ms, calendars=calendars)
             if out := skipped_slots(job, cursor, calendars, fire.slots):
                 reasons = [(slot_ms, stored(self._state.level, reason)) for slot_ms, reason in out]
                 fire = replace(fire, left_out=tuple(reasons))

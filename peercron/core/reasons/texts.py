@@ -23,6 +23,7 @@ TEXTS: Final[dict[str, str]] = {
     "overlap": "run {0} was still running (overlap = {1}, live runs: {2})",
     "overlap_waiting": "run {0} was still waiting (overlap = {1}, live runs: {2})",
     "misfire_window": "older than the misfire window of {0:duration}",
+    "already_past": "already older than the misfire window of {0:duration} when the job was defined",
     "misfire_latest": "a later slot was due as well (misfire policy latest)",
     "misfire_earliest": "an earlier slot was run instead (misfire policy earliest)",
     "misfire_max": "more than {0:slot was|slots were} due (misfire.max)",
