@@ -24,6 +24,7 @@ from peercron.core.reasons.outcomes import outcome_code
 from peercron.views.error_lines import error_line_of
 from peercron.views.explain_slot import local_zone
 from peercron.views.json_rows import instant
+from peercron.views.shard_summaries import with_late_result
 
 if TYPE_CHECKING:
     from peercron.formats.api.flows import FlowView, StepView
@@ -157,6 +158,7 @@ def _add_run(view: StepView, state: ClusterState, step: Step, run: Run | None) -
     view["run"], view["finished_at"] = step.run_id, instant(step.ended_ms or None)
     view["result"] = json.loads(step.result) if step.result else None
     if run is not None:
+        view["reason"] = with_late_result(view["reason"], run.attempts)
         started_ms, tries = start_of_run(state, run), attempts_of(state, run)
         view["started_at"], view["duration_ms"] = instant(started_ms), _duration_ms(started_ms, run.finished_ms)
         view["nodes"] = list(dict.fromkeys(name_of(state, attempt.member) for attempt in tries))[:NODES_NAMED_MAX]

@@ -12,6 +12,7 @@ from peercron.core.model.runs import Attempt, Run, RunState
 from peercron.core.placement.failure_budget import failures_allowed
 from peercron.core.placement.shard_actions import live_shards, member_of_shard
 from peercron.core.queries.disconnected_attempts import is_disconnected
+from peercron.core.queries.late_results import late_result
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.reasons import parts_of, words
 from peercron.views.error_lines import error_line
@@ -60,6 +61,12 @@ def is_cut_off(state: ClusterState, row: ShardRow) -> bool:
     return row.state is RunState.RUNNING and bool(row.attempts) and is_disconnected(state, row.attempts[-1])
 
 
+def with_late_result(reason: str, attempts: Sequence[Attempt]) -> str:
+    """Return the sentence of a run or a shard, followed by the result that its lost attempt has reported later."""
+    note = late_result(attempts)
+    return "; ".join(filter(None, (reason, words(note)))) if note else reason
+
+
 def shard_summary(
     state: ClusterState, run: Run, rows: Sequence[ShardRow], redact: Callable[[str], str] = str
 ) -> ShardSummary:
@@ -98,13 +105,14 @@ def _failures(
         node, tail = name_of(state, row.member), row.attempts[-1].output_tail if row.attempts else ""
         line = error_line(redact(tail), ERROR_CHARS_MAX).text if tail else ""
         shared = _without_name(line, node)
-        key = (row.state, sentences[row.reason], shared)
+        reason = with_late_result(sentences[row.reason], row.attempts)
+        key = (row.state, reason, shared)
         if (group := groups.get(key)) is not None:
             group["error"] = shared if line != group["error"] else line
         else:
             group = groups[key] = {
                 "state": row.state.value,
-                "reason": sentences[row.reason],
+                "reason": reason,
                 "error": line,
                 "count": 0,
                 "nodes": [],

@@ -21,7 +21,15 @@ from peercron.core.apply.jobs_by_topic import index_triggers, too_many_listeners
 from peercron.core.apply.modes.slice_mode import arrange
 from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_item_runs import move_waiting_runs
-from peercron.core.apply.runs import admit, cancel, live_runs_and_shards, overlap_obstacle, update_waiting_runs
+from peercron.core.apply.runs import (
+    admit,
+    advance,
+    cancel,
+    end,
+    live_runs_and_shards,
+    overlap_obstacle,
+    update_waiting_runs,
+)
 from peercron.core.apply.shards import shards_to_repeat
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -33,6 +41,7 @@ from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import JobMove
 from peercron.core.model.jobs import Cursor, Definition, Job
 from peercron.core.model.policies import Move
+from peercron.core.model.runs import Run, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import AtTrigger
@@ -258,8 +267,17 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
     admit(state, job, run_id, slot_ms, manual=True, params=given, cause=cause, flow=flow, earlier=earlier)
     if payload is not None:
         keep_payload(state, run_id, payload)
+    if earlier and all(is_done for _, is_done in earlier) and run_id in state.runs:
+        _end_without_work(state, state.runs[run_id])
     state.touch(job.uid)
     return Done(state.index, run_id)
+
+
+def _end_without_work(state: ClusterState, run: Run) -> None:
+    """End a retry whose lost shards have all reported their success since. This resolves its problem and its flow."""
+    if run.state is RunState.QUEUED:
+        end(state, run, RunState.SUCCEEDED, coded("shard_succeeded_before"))
+    advance(state, run.job_uid)  # a run that has begun ends here, because it has no live shard
 
 
 def _rejoin_flow(state: ClusterState, job: Job, run_id: str) -> str | None:

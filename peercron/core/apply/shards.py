@@ -22,6 +22,7 @@ from peercron.core.placement.modes.parallel import absent_nodes, shard_members
 from peercron.core.placement.shard_actions import member_of_shard, shard_id
 from peercron.core.queries.capacity import ROOM_LEVEL
 from peercron.core.queries.counted_shards import counts_shards, has_failed_on_node
+from peercron.core.queries.late_results import is_shard_done
 from peercron.core.queries.revisions import number_for_run
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.workers import worker_named
@@ -105,7 +106,7 @@ def shards_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[tuple[
     if all(shard.state is RunState.SUCCEEDED for shard in run.ended):
         return refuse(state.index, Refusal.CONFLICT, "no_shard_failed", run_id)
     by_number = sorted(run.ended, key=lambda shard: shard.n)
-    return tuple([(shard.member, shard.state is RunState.SUCCEEDED) for shard in by_number])
+    return tuple([(shard.member, is_shard_done(shard, state.level)) for shard in by_number])
 
 
 def _begin(state: ClusterState, run: Run, job: Job, present: Sequence[Member], *, shards: int) -> Run:
