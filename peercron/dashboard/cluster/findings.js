@@ -51,7 +51,7 @@ function row({ where, what, advice, last_line, repair }, look) {
   const { kind, name, target } = subjectOf(where);
   const subject = target ? [`${capitalized(kind)} `, nameLink(name, target)] : h("b", {}, capitalized(where));
   const details = repair && pageOfRepair(repair);
-  const label = repair?.run ? "Run" : repair?.flow ? "Flow" : "Open";
+  const label = repair?.run ? "Open run" : repair?.flow ? "Open flow" : "Open";
   const props = { "aria-label": `${label}: ${where}`, "data-open": true };
   const isElsewhere = details && details !== target && !details.includes("tab=findings");
   return h(

@@ -20,7 +20,8 @@ const [HEIGHT, PITCH, TEXT_X, GAP_MIN, GAP_MAX] = [44, 60, 28, 14, 56];
 const [STEEP, LANES] = [4 * PITCH, 5];
 /** Below this scale, the names are hard to read. */
 const SCALE_MIN = 0.75;
-export const LABEL_FONT = "520 12px";
+/** In a font without a medium weight, Firefox would make a weight above 500 bold, and Chromium would not. */
+export const LABEL_FONT = "500 12px";
 
 /** Return what has become of a step, in a word or two. @param {Api.StepView} step */
 export function remarkOf({ state, attempts, duration_ms }) {

@@ -211,11 +211,11 @@ function times({ flow, steps, comparison, run }, { left, right }) {
   /** @param {number} at */
   const xOf = (at) => axisLeft + ((at - from) / (1.1 * (to - from))) * (axisRight - axisLeft);
   const margin = (to - from) / 20;
-  const ticks = timeTicks(
-    from - margin / 10,
-    to + 2 * margin,
-    Math.floor((axisRight - axisLeft) / (to - from > 300000 ? 42 : 62)),
-  );
+  /** @param {number} distance between two ticks, at least */
+  const ticksAt = (distance) =>
+    timeTicks(from - margin / 10, to + 2 * margin, Math.floor((axisRight - axisLeft) / distance));
+  // Labels with seconds need more room.
+  const ticks = ticksAt(42).some(({ label }) => label.length > "00:00".length) ? ticksAt(62) : ticksAt(42);
   const rows = steps.map((step, row) => {
     const y = row * ROW + 11;
     /** @param {number[]} span @param {string} look */

@@ -299,7 +299,7 @@ function stepFacts({ flow, comparison, step, run }) {
         "Blocks",
         blocked && `${stepName(flow, blocked)}${later.length ? ` and ${counted(later.length, "later step")}` : ""}`,
       ],
-      [hasFailed(step) ? "Also failed" : "Failed", otherFailures(flow, step)],
+      [hasFailed(step) ? "Also failed" : "Failed steps", otherFailures(flow, step)],
       ["Same error", same && h("a", { href: stepHref(same.id, step.job) }, time(same.scheduled_for))],
       Boolean(step.result) && ["Result", pairs(step.result)],
       Object.keys(flow.params).length > 0 && ["Params", pairs(flow.params)],
