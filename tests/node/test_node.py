@@ -21,6 +21,7 @@ from peercron.node import node as node_module
 from peercron.node.data_dir import RETIRED, DataDir
 from peercron.node.membership.rejoin import ENDED
 from peercron.node.node import Node
+from peercron.system.background_tasks import Tasks
 from peercron.system.config.settings import load
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
@@ -175,7 +176,7 @@ async def test_a_node_that_could_not_leave_stays_a_member(caplog: pytest.LogCapt
 
 @pytest.mark.parametrize("expelled", ["", "removed"])
 async def test_only_a_member_hands_over_and_reports_before_it_closes_its_parts(expelled: str) -> None:
-    node = MagicMock(_tasks=[])
+    node = MagicMock(_tasks=Tasks())
     node.settings.timers.kill_ms, node.membership.own.expelled = 1, expelled
     handing_over = ("sessions.mark_stopping", "leadership.hand_over", "_wait_for_attempts")
     reporting = ("_reconciler.settle", "slices.settle", "sessions.leave")
@@ -198,7 +199,7 @@ async def test_only_a_member_hands_over_and_reports_before_it_closes_its_parts(e
 
 @pytest.mark.parametrize("error", [None, TimeoutError])
 async def test_a_restarting_node_ends_its_session_only_after_its_unextended_attempts(error) -> None:
-    node = MagicMock(_tasks=[])
+    node = MagicMock(_tasks=Tasks())
     node.settings.timers.kill_ms, node.membership.own.expelled = 1, ""
     steps = ("sessions.mark_stopping", "_reconciler.prepare_restart", "supervisor.detach", "sessions.leave")
     others = ("leadership.hand_over", "_wait_for_attempts", "_reconciler.settle", "slices.settle")
