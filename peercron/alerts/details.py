@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 from peercron.alerts.wording import OVER, local_time, sentence
 from peercron.core.cluster_state import ClusterState
+from peercron.core.error_lines import ErrorLine
 from peercron.core.model.alerts import OF_JOBS, OF_NODES, Notice, Problem, ProblemKind
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
@@ -24,14 +25,16 @@ from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.packed_runs import has_outcome, unpack_entry
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.workers import workers_of
-from peercron.core.terminal_text import last_unindented_line
 from peercron.system.text.control_characters import printable
 from peercron.system.text.credentials import without_run_tokens
 from peercron.units import counted, format_duration, span
 from peercron.views.disconnected_attempts import confirm_down_advice, earliest_move_ms
+from peercron.views.error_lines import error_line
 from peercron.views.history import nodes_in_words
-from peercron.views.name_lists import first_names
-from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line, failed_count, group_lines
+from peercron.views.name_lists import NAMES_SHOWN, first_names
+from peercron.views.problems.advice import repair_of_alert
+from peercron.views.problems.repairs import Look, Repair
+from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line, group_lines
 from peercron.views.shard_summaries import ERROR_CHARS_MAX, shard_rows, shard_summary
 from peercron.views.workers import missed_workers
 
@@ -81,11 +84,14 @@ class Details:
     #: The line of the output that tells most about the failure. Empty: there is none, or the run has not failed.
     error: str = ""
     output: tuple[str, ...] = ()
-    #: When the job last succeeded, and where to read on.
+    #: When the job last succeeded, the command that repairs the problem, and where to read on.
     closing: tuple[str, ...] = ()
     url: str = ""
     #: The node of the run, or the node that has the problem. Empty: there is none.
     node: str = ""
+    repair: Repair | None = None
+    #: False: `error` is merely the last line, so equal lines do not mean equal causes.
+    is_error: bool = False
 
     def lines(self, *, with_output: bool) -> list[str]:
         quoted = self.output if with_output else ()
@@ -107,10 +113,11 @@ def details_of(state: ClusterState, context: Context, notice: Notice, timezone: 
     run, row = _run_and_row(state, context, problem.run_id)
     success_ms = _last_success_ms(state, job, problem) if job is not None else 0
     timing = _timing(state, context.now_ms or state.now_ms, problem, run, row, success_ms)
+    repair = repair_of_alert(state, problem.kind, problem.subject, context.now_ms or state.now_ms)
+    steps, url = _next_steps(context, problem, row, repair)
     if problem.kind is ProblemKind.WORKERS_LOST:
         lines = (f"since {since}", *_lost_worker_lines(state, problem.subject))
-        more, url = f"more: peercron worker list --group {problem.subject} --state lost", context.link("cluster")
-        return Details(lines, closing=(more, *([url] if url else [])), url=url)
+        return Details(lines, closing=steps, url=url, repair=repair)
     ago = f" ({span(notice.at_ms - problem.since_ms)} ago)" * (notice.at_ms - problem.since_ms >= 60_000)
     facts = [f"since {since}{ago}{reason}", *([timing.line] if timing else [])]
     facts += _run_lines(state, problem, run, row, timezone) if row is not None else ()
@@ -120,18 +127,11 @@ def details_of(state: ClusterState, context: Context, notice: Notice, timezone: 
     if run is not None and _is_large(run):  # the output of one shard would hide what the others say
         final, tail, row = None, "", row and replace(row, nodes="")
     output = tuple([printable(line, keep="\t") for line in tail.rstrip().splitlines()[-OUTPUT_LINES:]])
-    has_failed = row is not None and row.outcome == RunState.FAILED
-    command, url = _read_on(context, problem, row)
-    closing = [f"last success: {local_time(success_ms, timezone)}"] if success_ms else []
-    closing += [f"more: {command}", *([url] if url else [])]
+    error = error_line(tail, ERROR_CHARS_MAX) if row is not None and row.outcome == RunState.FAILED else ErrorLine()
+    closing = (*([f"last success: {local_time(success_ms, timezone)}"] if success_ms else []), *steps)
     node = name_of(state, final.member) if final is not None else nodes_in_words(row, ",") if row is not None else ""
     node = problem.subject if problem.kind in OF_NODES else node
-    return Details(tuple(facts), timing, error_line(tail) if has_failed else "", output, tuple(closing), url, node)
-
-
-def error_line(output: str) -> str:
-    """Return the line of an output that tells most about a failure, as printable text."""
-    return clipped(printable(last_unindented_line(output), keep="\t"), ERROR_CHARS_MAX)
+    return Details(tuple(facts), timing, error.text, output, closing, url, node, repair, error.is_error)
 
 
 def clipped(text: str, chars_max: int) -> str:
@@ -223,8 +223,6 @@ def _shard_lines(state: ClusterState, run: Run) -> Iterator[str]:
     yield f"shards {counts_line(summary)}"
     for label, cause, names in group_lines(summary):
         yield printable(without_run_tokens(f"  {label}: {cause}" + (f" ({names})" if names else "")))
-    if run.finished_ms is not None and failed_count(summary):
-        yield f"to repeat only these: peercron run retry {run.id} --failed"
 
 
 def _live_steps(state: ClusterState, flow_id: str) -> Iterator[str]:
@@ -260,9 +258,9 @@ def _lost_worker_lines(state: ClusterState, group: str) -> Iterator[str]:
     lost, total = missed_workers(state, group), sum(not each.removed for each in workers_of(state, (group,)))
     if lost:
         yield f"{len(lost):,} of {counted(total, 'worker')} lost now: {first_names([each.info.name for each in lost])}"
-    if cut_off := [each.info.name for each in lost if disconnected_on(state, each.info.id)]:
-        yield f"runs may still be alive on {first_names(cut_off)}"
-        yield "for each host that is off, run `peercron worker confirm-down NAME`"
+    if cut_off := [each.info for each in lost if disconnected_on(state, each.info.id)]:
+        yield f"runs may still be alive on {first_names([info.name for info in cut_off])}"
+        yield from (confirm_down_advice(state, info.id) for info in cut_off[:NAMES_SHOWN])
 
 
 def _fate(state: ClusterState, context: Context, run_id: str) -> str:
@@ -286,16 +284,26 @@ def _last_success_ms(state: ClusterState, job: Job, problem: Problem) -> int:
     return next((at_ms for at_ms in decided if at_ms <= problem.since_ms), 0)
 
 
-def _read_on(context: Context, problem: Problem, row: HistoryRow | None) -> tuple[str, str]:
-    """Return the command and the link that show more about a problem."""
+def _next_steps(
+    context: Context, problem: Problem, row: HistoryRow | None, repair: Repair | None
+) -> tuple[tuple[str, ...], str]:
+    """Return the lines with the repair and with the place to read on, and the link in the last of them."""
+    more, url = _read_on(context, problem, row)
+    if isinstance(repair, Look) and not repair.node:
+        more, repair = repair, None
+    lines = [f"repair: {repair.command}"] if repair is not None else []
+    return (*lines, f"more: {more.command}", *([url] if url else [])), url
+
+
+def _read_on(context: Context, problem: Problem, row: HistoryRow | None) -> tuple[Look, str]:
+    """Return the command and the link that show what has happened."""
     if problem.kind is ProblemKind.FLOW_LATE and problem.run_id:
-        return f"peercron flow show {problem.run_id}", context.link("flow", problem.run_id)
+        return Look(flow=problem.run_id), context.link("flow", problem.run_id)
     if row is not None and problem.kind in _OF_FLOWS and row.flow not in ("", ALONE):
-        link = context.link("run", row.run_id) if row.attempts else context.link("flow", row.flow)
-        return f"peercron flow show {row.flow}", link
+        return Look(flow=row.flow), context.link("run", row.run_id) if row.attempts else context.link("flow", row.flow)
     if row is not None and (row.attempts or row.outcome in LIVE_RUN_STATES):
-        return f"peercron run show {row.run_id}", context.link("run", row.run_id)
+        return Look(run=row.run_id), context.link("run", row.run_id)
     if problem.kind in OF_JOBS:
-        return f"peercron job explain {short_name(problem.subject)}", context.link("job", problem.subject)
+        return Look(job=problem.subject), context.link("job", problem.subject)
     is_queue = problem.kind is ProblemKind.DEAD_LETTERS
-    return "peercron doctor", context.link("queue", problem.subject) if is_queue else context.link("cluster")
+    return Look(), context.link("queue", problem.subject) if is_queue else context.link("cluster")

@@ -69,12 +69,12 @@ class Subject:
 
     @property
     def cause(self) -> str:
-        """Return the one line that says most about the cause, or "" if none is known."""
+        """Return the one line that says most about the cause, or "" if none is known. Equal causes are merged."""
         notice, details, _ = self.current[0]
         if notice.kind in OVER:
             return sentence(notice.why)
         limit = details.timing.line if details.timing is not None and details.timing.limit_ms else ""
-        return limit or details.error or sentence(notice.problem.reason)
+        return limit or (details.error if details.is_error else "") or sentence(notice.problem.reason)
 
 
 @dataclass(frozen=True, slots=True)

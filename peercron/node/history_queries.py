@@ -13,6 +13,7 @@ from peercron.node.history.queries import Window, dropped_ms, find_run, gaps, to
 from peercron.node.port import HistoryPort, NodePort
 from peercron.views.activity_report import ReportLine
 from peercron.views.json_rows import instant
+from peercron.views.problems.repairs import Look
 
 
 async def find_old_run(node: NodePort, run_id: str) -> HistoryRow | None:
@@ -62,7 +63,7 @@ def unknown_lines(node: str, periods: Sequence[MissingTime], since_ms: int) -> l
         return []
     last = max(periods, key=lambda period: period["to"])
     why = f"not all is known before {last['to']}: {last['why']}"
-    return [ReportLine("history", node, since_ms, why, "peercron doctor")]
+    return [ReportLine("history", node, since_ms, why, Look())]
 
 
 def _gap_view(gap: Gap) -> MissingTime:

@@ -14,6 +14,7 @@ from peercron.core.queries.disconnected_attempts import disconnected_on, is_disc
 from peercron.core.queries.member_names_and_sessions import node_of
 from peercron.core.reasons import code_of
 from peercron.units import counted, span
+from peercron.views.problems.repairs import ConfirmDown
 
 #: The leader waits this many percent longer than an attempt's `lost_after`, because clocks differ in speed.
 CLOCK_RATE_PERCENT = 2
@@ -73,9 +74,9 @@ def member_notes(state: ClusterState) -> Iterator[str]:
 
 
 def confirm_down_advice(state: ClusterState, member_id: str) -> str:
-    member, kind = node_of(state, member_id), "worker" if member_id in state.workers else "member"
+    member = node_of(state, member_id)
     host = "that host" if member.open else member.info.name
-    return f"if {host} is off, run `peercron {kind} confirm-down {member.info.name}`"
+    return f"if {host} is off, run `{ConfirmDown.of(state, member_id).command}`"
 
 
 def _cause(state: ClusterState, member_id: str) -> str:

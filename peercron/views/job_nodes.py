@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition
-from peercron.core.placement.eligibility import ineligibility
+from peercron.core.model.runs import Run
+from peercron.core.placement.eligibility import definition_for_placement, ineligibility
 from peercron.core.queries.workers import nodes_for, worker_index
 
 
@@ -17,3 +18,10 @@ def has_eligible(state: ClusterState, definition: Definition) -> bool:
     available = worker_index(state).available
     workers = (state.workers[id_] for group in definition.workers for id_ in available.get(group, ()))
     return any(not ineligibility(state, definition, worker) for worker in workers)
+
+
+def lacks_node(state: ClusterState, run: Run) -> bool:
+    """Return whether a run is waiting, and no online node may run it."""
+    job = state.jobs.get(run.job_uid)
+    is_waiting = run.id in state.unplaced and not run.posted
+    return job is not None and is_waiting and not has_eligible(state, definition_for_placement(job, run))

@@ -27,6 +27,7 @@ from peercron.core.schedule.moved_slots import upcoming_slot_of
 from peercron.core.schedule.slots import ScheduleError
 from peercron.views.disconnected_attempts import disconnection, earliest_move_ms
 from peercron.views.error_lines import error_line, error_line_of
+from peercron.views.problems.repairs import ConfirmDown, repair_view
 from peercron.views.shard_summaries import (
     ERROR_CHARS_MAX,
     FAILED_STATES,
@@ -346,6 +347,7 @@ def _attempt_view(state: ClusterState, attempt: Attempt) -> AttemptView:
         view["lost_after_ms"] = attempt.lost_after_ms
     if is_disconnected(state, attempt):
         view["disconnected"], view["moves_at"] = True, instant(earliest_move_ms(state, attempt))
+        view["repair"] = repair_view(ConfirmDown.of(state, attempt.member))
     return view
 
 

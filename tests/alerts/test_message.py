@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 import pytest
 
-from peercron.alerts.details import Context, error_line
+from peercron.alerts.details import Context
 from peercron.alerts.message import Message, message_of
 from peercron.alerts.services import webhook
 from peercron.alerts.wording import title_of
@@ -129,7 +129,9 @@ def test_a_lost_node_lists_the_runs_that_were_hit_and_what_became_of_them() -> N
 
 @pytest.mark.parametrize(
     ("output", "line"),
-    [("", ""), ("  only indented\n", "only indented"), ("a\nb\x1b[2J\n\n", "b"), ("x" * 300, "x" * 199 + "…")],
+    [("", ""), ("  only indented\n", "only indented"), ("a\nb\x1b[2J\n\n", "b"), ("x" * 300, "x" * 100 + "…" + "x" * 99)],
 )
 def test_the_error_line_is_short_and_harmless(output: str, line: str) -> None:
-    assert error_line(output) == line
+    state, run = running()
+    done(state, finished(run, AttemptState.FAILED, output_tail=output))
+    assert told(state, notice("opened", "failed", run_id=run.id)).entries[0].details.error == line

@@ -52,6 +52,7 @@ class Shell:
     node: FakeNode
     url: str
     loop: asyncio.AbstractEventLoop
+    clock: ManualClock
 
     def __call__(self, *args: str, stdin: str | bytes | None = None, **environ: str) -> Result:
         environ = {"PEERCRON_ADDR": self.url, "COLUMNS": "200"} | environ
@@ -79,19 +80,19 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
     loop = asyncio.new_event_loop()
     thread = threading.Thread(target=loop.run_forever)
     thread.start()
+    clock = ManualClock(wall_ms=NOW_MS)
 
     async def start() -> tuple[FakeNode, Any, BackgroundTasks]:
         peer = f"127.0.0.1:{free_port()}"
         settings = load({"peers": peer, "self": peer, "name": "n1", "http": f"127.0.0.1:{free_port()}"}, {})
         node = FakeNode(settings, ClusterState(), tmp_path)
         await node.do(OpenSession(MemberInfo("id-n1", "n1", peer, settings.http, "east", level=LEVEL), 1))
-        clock = ManualClock(wall_ms=NOW_MS)
         background = BackgroundTasks(node, clock)
         await background.start()
         return node, await serve(node, background, clock), background
 
     node, server, background = asyncio.run_coroutine_threadsafe(start(), loop).result(10)
-    yield Shell(node, server.url, loop)
+    yield Shell(node, server.url, loop, clock)
     asyncio.run_coroutine_threadsafe(server.close(), loop).result(10)
     asyncio.run_coroutine_threadsafe(background.close(), loop).result(10)
     node.history.file.close()

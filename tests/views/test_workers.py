@@ -44,6 +44,7 @@ from tests.core.builders import (
 )
 from tests.core.fleet import LOCKED, add_fleet, end_patch, start_patch
 from tests.core.worker_builders import digest_of, expiry, opening, run_on_workers, with_workers
+from tests.views.listed_problems import findings
 
 
 @pytest.fixture(scope="module")
@@ -127,7 +128,10 @@ def test_the_explanation_groups_workers_by_reason(patched):
 
 def test_the_doctor_and_the_metrics_count_by_group(patched):
     state, *_ = patched
-    assert [each.check for each in of_group(state, "web", NOW)] == ["workers_lost", "workers_drained"]
+    assert [each.check for each in of_group(state, "web", NOW)] == ["workers_drained"]
+    assert [each.what[:27] for each in findings(state) if each.check == "workers_lost"] == [
+        "2 of 2,000 workers are lost"
+    ]
     samples = [sample for metric in worker_metrics(state) for sample in metric.samples]
     assert [sample.value for sample in samples[:5]] == [1998, 0, 2, 1, 0]
     assert {sample.labels["group"] for sample in samples} == {"web"}
@@ -153,7 +157,7 @@ def test_a_disconnected_attempt_on_a_worker_names_the_command_for_workers():
     done(state, expiry(state, "w.1"))
     assert "`peercron worker confirm-down w`" in run_view(state, state.runs[run.id])["reason"]
     assert "`peercron worker confirm-down w`" in explain(state, job(state))["why"][0]
-    assert "attempts_disconnected" in [each.check for each in of_group(state, "web", NOW)]
+    assert "attempts_disconnected" in [each.check for each in findings(state)]
     assert worker_summary(state)["counts"]["disconnected"] == 1
 
 

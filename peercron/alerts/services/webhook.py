@@ -9,6 +9,7 @@ from peercron.alerts.wording import title_of
 from peercron.core.reasons import words
 from peercron.system.text.credentials import without_run_tokens
 from peercron.views.json_rows import instant
+from peercron.views.problems.repairs import repair_view
 
 
 def body_of(message: Message) -> dict[str, Any]:
@@ -38,4 +39,5 @@ def notice_json(entry: Entry) -> dict[str, Any]:
         "runs": list(problem.runs),
         "runs_count": problem.runs_count,
         "url": details.url,
+        "repair": repair_view(details.repair) if details.repair is not None else None,
     }

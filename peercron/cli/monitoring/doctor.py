@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING
 import click
 
 from peercron.cli.errors import DEGRADED, OK
+from peercron.cli.monitoring.problems import VERDICTS
 from peercron.cli.options import Options, common, options_of
-from peercron.cli.output import fitted, print_message, print_record, print_rows, uses_colors
+from peercron.cli.output import fitted, in_zone, print_message, print_record, print_rows, uses_colors
+from peercron.cli.terminal.job_output import plain_reason
 from peercron.system.text.control_characters import printable
 from peercron.units import counted
 
@@ -59,7 +61,7 @@ def doctor() -> int:
     if options.for_people:
         _print_findings(options, findings)
         count = f"{len(answered)} of {counted(len(members), 'member')} answered"
-        print_message(options, f"{head['cluster']}: {head['verdict']}; {count}, {_count(findings)}")
+        print_message(options, f"{head['cluster']}: {_verdict_text(first, findings)}; {count}, {_count(findings)}")
     elif options.output in ("jsonl", "name"):
         print_rows(options, findings, (), name="check")
     else:
@@ -67,13 +69,27 @@ def doctor() -> int:
     return DEGRADED if degraded else OK
 
 
+def _verdict_text(diagnosis: Diagnosis, findings: list[FindingView]) -> str:
+    """Return the verdict of the list of problems. The doctor's own checks, as of ports, can make it worse."""
+    places = [finding["where"] for finding in findings if finding["severity"] != "note"]
+    if not places:
+        return "fine"
+    verdict = diagnosis.get("verdict", "degraded")
+    only_work = all(place.startswith(("job ", "queue ", "others")) for place in places)
+    return VERDICTS[verdict] if verdict == "no_leader" or (verdict == "attention" and only_work) else "degraded"
+
+
 def _print_findings(options: Options, findings: list[FindingView]) -> None:
     for finding in findings:
         severity = finding["severity"]
         check = f"  [{finding['check']}]" if options.output == "wide" else ""
-        text = fitted(printable(f"{severity:<8}  {finding['where']}: {finding['what']}{check}", keep="\n"), options)
+        text = fitted(
+            printable(f"{severity:<8}  {finding['where']}: {in_zone(finding['what'])}{check}", keep="\n"), options
+        )
         styled = click.style(severity, fg=_COLORS.get(severity), bold=True)
         click.echo(styled + text.removeprefix(severity), color=uses_colors(options))
+        if error := finding.get("last_line"):
+            print_message(options, f"          {plain_reason(error)}")
         print_message(options, f"          → {finding['advice']}")
 
 

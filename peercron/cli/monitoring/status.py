@@ -9,15 +9,17 @@ import click
 from peercron.cli.cluster.members import COLUMNS
 from peercron.cli.cluster.workers import counts_text, print_groups
 from peercron.cli.errors import DEGRADED, OK, UNREACHABLE
+from peercron.cli.monitoring import problems as problem_list
 from peercron.cli.monitoring.health_checks import summary_by_node
 from peercron.cli.options import common, options_of
-from peercron.cli.output import Column, print_message, print_record, print_rows
+from peercron.cli.output import Column, in_zone, print_message, print_record, print_rows, print_table
 from peercron.units import counted
 
 if TYPE_CHECKING:
     from peercron.formats.api.cluster import Status
     from peercron.formats.api.members import MemberView
 
+PROBLEMS_SHOWN = 10
 _VOTING = frozenset({"voter", "witness"})
 #: A member in one of these states is either the node that answered, or reachable from that node.
 _REACHABLE = frozenset({"up", "connected", "leader", "follower"})
@@ -26,11 +28,11 @@ _REACHABLE = frozenset({"up", "connected", "leader", "follower"})
 @click.command()
 @common()
 def status() -> int:
-    """Show the leader, the members and the workers.
+    """Show the leader, the members, the workers and the problems.
 
     The output is the view of the node that answers. Works without a leader.
 
-    Exit codes: 0 healthy, 5 degraded, 4 no leader. They depend only on the members; `doctor` also checks the workers.
+    Exit codes: 0 healthy, 5 degraded, 4 no leader. They depend only on the members; `doctor` checks all the rest.
     """
     options = options_of()
     # Any node answers this request, even without a leader. So --stale (in `read_params`) would change nothing.
@@ -38,12 +40,13 @@ def status() -> int:
     if not options.for_people:
         print_record(options, cluster, (), name="cluster")
         return _status_code(cluster)
-    for line in _summary(cluster):
+    problems = problem_list.fetch_problems(options.connection())
+    for line in _summary(cluster, problem_list.verdict_text(cluster, problems)):
         print_message(options, line)
     if workers := cluster.get("workers"):
         print_message(options, f"workers  {counts_text(workers['counts'])}")
     if cluster.get("paused"):
-        end = cluster.get("paused_until", "`peercron resume`")
+        end = options.zone.phrase(cluster["paused_until"]) if "paused_until" in cluster else "`peercron resume`"
         print_message(options, f"paused   slots of all jobs are skipped until {end}")
     print_message(options, "")
     columns: tuple[Column[MemberView], ...] = COLUMNS
@@ -55,18 +58,14 @@ def status() -> int:
     if workers := cluster.get("workers"):
         print_message(options, "")
         print_groups(options, workers)
-        if workers["counts"]["lost"]:
-            print_message(options, "\nnote: workers are lost; see: peercron worker list --state lost")
+    if rows := problem_list.problem_rows(problems)[:PROBLEMS_SHOWN]:
+        print_message(options, "")
+        print_table(options, (rows,), problem_list.COLUMNS)
+        if more := problem_list.left_out_text(problems, len(rows)):
+            print_message(options, more)
     for note in cluster.get("notes", ()):
-        print_message(options, f"\nnote: {note}")
+        print_message(options, f"\nnote: {in_zone(note)}")
     return _status_code(cluster)
-
-
-def health_text(cluster: Status) -> str:
-    """Return the verdict on a cluster that has a leader. It is plain "healthy" only if no worker is lost either."""
-    if not cluster.get("healthy"):
-        return "degraded"
-    return "workers lost" if "workers" in cluster and cluster["workers"]["counts"]["lost"] else "healthy"
 
 
 def _status_code(cluster: Status) -> int:
@@ -75,7 +74,7 @@ def _status_code(cluster: Status) -> int:
     return OK if cluster["healthy"] else DEGRADED
 
 
-def _summary(cluster: Status) -> tuple[str, ...]:
+def _summary(cluster: Status, verdict: str) -> tuple[str, ...]:
     if cluster["leader"] is None:
         reached = {m["name"] for m in cluster["members"] if m["role"] in _VOTING and m["state"] in _REACHABLE}
         reachable = f"this node reaches {len(reached)} of {counted(cluster['voters'], 'voter')}"
@@ -86,11 +85,10 @@ def _summary(cluster: Status) -> tuple[str, ...]:
             f"leader   –   term {cluster['term']}",
         )
     active = sum(member["state"] in ("leader", "follower") for member in cluster["members"])
-    health = health_text(cluster)
     zones = f"   time zone data {cluster['tzdata']}" if cluster.get("tzdata") else ""
     failures = counted(cluster["survives"], "more failure")
     return (
-        f"cluster  {cluster['cluster']}   {health}   {active}/{counted(cluster['voters'], 'voter')}   "
+        f"cluster  {cluster['cluster']}   {verdict}   {active}/{counted(cluster['voters'], 'voter')}   "
         f"quorum {cluster['quorum']}   "
         f"survives {failures}",
         f"leader   {cluster['leader']}   term {cluster['term']}{zones}",

@@ -11,8 +11,10 @@ from aiohttp import web
 from peercron.daemon.http.history_periods import now_ms
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.response import content_etag, encoded_response
+from peercron.daemon.overview.problem_list import ProblemList, problems_of
 from peercron.daemon.overview.reused_results import ReusedResults
 from peercron.daemon.overview.running import slow_runs
+from peercron.views.problems.advice import PERIOD_MS
 
 T = TypeVar("T")
 
@@ -31,6 +33,12 @@ async def slow_run_ids(request: web.Request) -> list[str]:
     return await request.app[REUSED_RESULTS].get(
         slow_runs, lambda: slow_runs(node_of(request), now_ms(request)), at_least_s=SLOW_RUNS_REUSED_S
     )
+
+
+async def current_problems(request: web.Request, since_ms: int | None = None) -> ProblemList:
+    """Return the list of problems. Without `since_ms`, it has the period that all views share."""
+    slow, until_ms = await slow_run_ids(request), now_ms(request)
+    return await problems_of(node_of(request), slow, until_ms - PERIOD_MS if since_ms is None else since_ms, until_ms)
 
 
 def polled_response(request: web.Request, content: Any) -> web.Response:

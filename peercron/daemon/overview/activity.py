@@ -24,9 +24,10 @@ from peercron.node.history.failed_slots import Usual
 from peercron.node.history.queries import Window, count_outcomes
 from peercron.node.history_queries import missing
 from peercron.node.port import NodePort
-from peercron.views.activity_report import is_too_long, started_ms
+from peercron.views.disconnected_attempts import disconnection
 from peercron.views.error_lines import FAILURES
 from peercron.views.json_rows import instant
+from peercron.views.long_runs import is_too_long, started_ms
 
 RUNNING_NAMED: Final = 8
 NEXT_NAMED: Final = 10
@@ -88,7 +89,7 @@ def _is_running(run: Run) -> bool:
 def _running_view(state: ClusterState, run: Run, usual: Usual | None, now_ms: int) -> api.RunningRun:
     since_ms, job = started_ms(state, run), state.jobs.get(run.job_uid)
     breaks_limit = job is not None and any(each.id == run.id for each in long_runs(state, job, now_ms))
-    return {
+    view: api.RunningRun = {
         "id": run.id,
         "job": run.job_key,
         "started_at": instant(since_ms),
@@ -98,6 +99,9 @@ def _running_view(state: ClusterState, run: Run, usual: Usual | None, now_ms: in
         "ended_shards": len(run.ended),
         "on_hosts": bool(run.shards) and run.definition is not None and not run.definition.shards,
     }
+    if disconnection(state, run):
+        view["disconnected"] = True
+    return view
 
 
 async def _next_slots(state: ClusterState, now_ms: int) -> tuple[list[ComingSlot], int]:

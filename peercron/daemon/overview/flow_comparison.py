@@ -18,9 +18,9 @@ from peercron.node.history.failed_slots import DURATIONS_MIN
 from peercron.node.history.queries import find_run
 from peercron.node.port import NodePort
 from peercron.units import parse_instant_ms
-from peercron.views.activity_report import LONG_FACTOR, LONG_MS_MIN
 from peercron.views.error_lines import FAILURES, error_line, error_line_by_id
 from peercron.views.flows import flow_view_in_parts
+from peercron.views.long_runs import LONG_FACTOR, LONG_MS_MIN
 
 #: The flows of a job are listed in pages of this size. The usual times come from a page and the one before it.
 FLOWS_LISTED: Final = 12

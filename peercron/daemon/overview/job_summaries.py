@@ -19,8 +19,8 @@ from peercron.daemon.overview.conditions import Unwell, conditions_of, last_erro
 from peercron.formats.api import overview as api
 from peercron.formats.jobspec.triggers import render_trigger
 from peercron.system.text.credentials import shown_address
-from peercron.views.activity_report import started_ms
 from peercron.views.json_rows import instant, pause_view, upcoming_slot
+from peercron.views.long_runs import started_ms
 from peercron.views.recent_slots import recent_slots
 
 #: Number of past slots in `recent`.

@@ -7,19 +7,21 @@ from collections.abc import Collection, Iterable
 from operator import itemgetter
 from typing import Final
 
-from peercron.core.cluster_state import ClusterState
 from peercron.daemon.overview.conditions import unwell_jobs
 from peercron.daemon.overview.jobs_by_namespace import first_namespaces
-from peercron.daemon.overview.problem_groups import open_groups
+from peercron.daemon.overview.problem_groups import group_problems
+from peercron.daemon.overview.problem_list import ProblemList, verdict_for
 from peercron.formats.api.overview import NamespaceCounts, Navigation
 from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively, list_cooperatively
+from peercron.node.port import NodePort
 
 NAMESPACES_NAMED: Final = 50
 
 
-async def navigation_of(state: ClusterState, slow: Collection[str], now_ms: int) -> Navigation:
+async def navigation_of(node: NodePort, found: ProblemList, slow: Collection[str], now_ms: int) -> Navigation:
     """Return the body of GET /v1/overview/navigation. `slow`: ids of the runs that take much longer than usual."""
-    unwell, groups = await unwell_jobs(state, slow), await open_groups(state, slow, now_ms)
+    state = node.state
+    unwell, groups = await unwell_jobs(state, slow), await group_problems(state, found.problems, now_ms)
     jobs, failing, overdue = [await _by_namespace(keys) for keys in (state.job_uids, unwell.failing, unwell.overdue)]
     namespaces = await list_cooperatively(
         NamespaceCounts(name=name, jobs=count, failing=failing[name], overdue=overdue[name])
@@ -27,7 +29,8 @@ async def navigation_of(state: ClusterState, slow: Collection[str], now_ms: int)
     )
     named = await first_namespaces(namespaces, NAMESPACES_NAMED)
     return {
-        "problems": len(groups.by_cause) - groups.silenced,
+        "verdict": await verdict_for(node, found),
+        "problems": groups.open,
         "silenced": groups.silenced,
         "jobs": len(state.jobs),
         "namespaces": sorted(named, key=itemgetter("name")),

@@ -1,77 +1,203 @@
-"""The JSON of a group of problems, and of the jobs in it."""
+"""The list of problems as GET /v1/problems has it: the groups with their jobs, and the problems that are over."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+import heapq
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import Problem, ProblemKind
+from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState
 from peercron.core.model.task_kinds import ApplicationTask
+from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.queries.history_rows import named_nodes, row_of_run
+from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.revisions import last_change
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.streaks import last_success_ms, problem_of
-from peercron.daemon.overview.problem_groups import FOLLOW_FROM_FAILURES, Case, Cause
+from peercron.daemon.overview.problem_groups import Cause, Groups, group_problems
+from peercron.daemon.overview.problem_list import ProblemList, verdict_for
+from peercron.daemon.overview.running import usual_of
+from peercron.errors import Refused
 from peercron.formats.api import problems as api
-from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.node.cooperative_iteration import (
+    filter_cooperatively,
+    in_parts,
+    iterate_cooperatively,
+    list_cooperatively,
+)
 from peercron.node.history.failed_slots import Usual
-from peercron.views.activity_report import command_of_problem
+from peercron.node.history.queries import count_outcomes
+from peercron.node.port import NodePort
 from peercron.views.json_rows import instant
+from peercron.views.problems.advice import advice_for, repair_of_edit
+from peercron.views.problems.problem import AWAY, DISCONNECTED, Problem, Standing, error_of
+from peercron.views.problems.problem_list import FOLLOW_FROM_FAILURES
+from peercron.views.problems.repairs import repair_view
 from peercron.views.recent_slots import recent_slots
 
+#: Maximum number of jobs that a problem lists, and of those that it lists if it is asked for alone.
+JOBS_NAMED: Final = 10
+JOBS_OF_ONE_MAX: Final = 1_000
+ENDED_NAMED: Final = 20
 SLOTS_SHOWN: Final = 12
 NODES_NAMED: Final = 3
+#: These kinds come first, in this order. All others follow.
+_URGENT: Final = (
+    *("node_lost", DISCONNECTED, "no_spare", "workers_lost"),
+    *("flow", "failed", "missed", "unfinished", "long", "late", "waiting"),
+)
+_FAILURES: Final = (ProblemKind.FAILED, ProblemKind.FLOW)
 
 
-async def group_view(
-    state: ClusterState, cause: Cause, cases: Sequence[Case], named: Sequence[Case], usual: Mapping[str, Usual]
+async def problems_view(node: NodePort, found: ProblemList, now_ms: int, query: api.ProblemsQuery) -> api.Problems:
+    """Return the body of GET /v1/problems."""
+    groups = await group_problems(node.state, found.problems, now_ms)
+    shown = await _first_causes(groups, query)
+    usual = await usual_of(node, [cause.text for cause in shown if cause.kind == ProblemKind.LONG])
+    problems = []
+    async for cause in iterate_cooperatively(shown):
+        limit = JOBS_OF_ONE_MAX if query.id else JOBS_NAMED
+        problems.append(await _group_view(node.state, cause, groups.by_cause[cause], limit, usual, found.since_ms))
+    ended = await filter_cooperatively(lambda problem: _has_ended(node.state, problem), found.problems)
+    return {
+        "verdict": await verdict_for(node, found),
+        "problems": problems,
+        "total": groups.open,
+        "recovered": groups.recovered,
+        "silenced": groups.silenced,
+        "more": len(groups.by_cause) - len(shown),
+        "ended": [_ended_view(node.state, each) for each in heapq.nlargest(ENDED_NAMED, ended, key=_slot_or_start_ms)],
+        "ended_count": len(ended),
+        "more_ended": found.is_cut,
+        "counts": await _counts(node, found.since_ms, now_ms),
+        "history_error": found.history_error,
+    }
+
+
+async def _counts(node: NodePort, since_ms: int, now_ms: int) -> dict[str, int]:
+    try:
+        counts = await node.history.ask(lambda connection: count_outcomes(connection, since_ms, now_ms))
+    except Refused:
+        return {}
+    running = await filter_cooperatively(
+        lambda run: run.state is RunState.RUNNING and not run.parent, node.state.runs.values()
+    )
+    return counts | {"running": len(running)}
+
+
+def _has_ended(state: ClusterState, problem: Problem) -> bool:
+    if problem.standing is not Standing.OVER or problem.kind not in (ProblemKind.FAILED, ProblemKind.MISSED):
+        return problem.kind == AWAY
+    return problem.subject in state.job_uids
+
+
+def _slot_or_start_ms(problem: Problem) -> int:
+    return problem.row.slot_ms if problem.row is not None else problem.since_ms
+
+
+def _ended_view(state: ClusterState, problem: Problem) -> api.EndedProblem:
+    return {
+        "kind": problem.kind,
+        "subject": problem.subject,
+        "at": instant(_slot_or_start_ms(problem)),
+        "count": problem.times,
+        "run": problem.run_id,
+        "reason": problem.with_notes(": ".join(filter(None, [problem.reason, error_of(state, problem).text]))),
+    }
+
+
+async def _first_causes(groups: Groups, query: api.ProblemsQuery) -> list[Cause]:
+    """Return the causes to list. A group keeps its place while its jobs fail again, so that a page does not jump."""
+    since_ms = {
+        cause: min(problem.since_ms for problem in group)
+        async for cause, group in iterate_cooperatively(groups.by_cause.items())
+    }
+
+    def place(cause: Cause) -> tuple[bool, bool, int, int, str]:
+        urgency = _URGENT.index(cause.kind) if cause.kind in _URGENT else len(_URGENT)
+        return bool(cause.silenced_until_ms), cause.is_recovered, urgency, -since_ms[cause], cause.text
+
+    first: list[Cause] = []
+    async for part in iterate_cooperatively(in_parts(groups.by_cause)):
+        wanted = [cause for cause in part if not query.id or cause.id == query.id]
+        first = heapq.nsmallest(query.limit, first + wanted, key=place)
+    return first
+
+
+async def _first_problems(problems: Sequence[Problem], limit: int) -> list[Problem]:
+    first: list[Problem] = []
+    async for part in iterate_cooperatively(in_parts(problems, 2 * JOBS_OF_ONE_MAX)):
+        first = heapq.nsmallest(limit, first + part, key=attrgetter("subject"))
+    return first
+
+
+async def _group_view(
+    state: ClusterState, cause: Cause, group: Sequence[Problem], limit: int, usual: Mapping[str, Usual], since_ms: int
 ) -> api.ProblemGroup:
-    """Return the JSON of a group. `named`: those of its cases that it lists."""
+    """Return the JSON of a group, with at most `limit` of its jobs."""
+    named = await _first_problems(group, limit)
     first = named[0]
-    jobs = (_job_view(state, cause, job, case, usual) for job, case in _with_jobs(state, named))
+    of_jobs = group if cause.is_of_jobs else _held_jobs(state, first) if cause.kind == DISCONNECTED else []
+    listed = named if cause.is_of_jobs else of_jobs[:limit]
+    repair = advice_for(state, first, since_ms).repair
     view: api.ProblemGroup = {
         "id": cause.id,
         "kind": cause.kind,
         "subject": first.subject,
-        "since": instant(min(map(attrgetter("since_ms"), cases))),
-        "last": instant(max(map(attrgetter("last_ms"), cases))),
-        "reason": first.reason,
-        "last_line": first.last_line,
-        "command": command_of_problem(state, first.source) if isinstance(first.source, Problem) else first.source,
-        "jobs": await list_cooperatively(jobs) if cause.is_of_jobs else [],
-        "job_count": len(cases) if cause.is_of_jobs else 0,
+        "since": instant(min(map(attrgetter("since_ms"), group))),
+        "last": instant(max(map(attrgetter("last_ms"), group))),
+        "reason": first.with_notes(first.reason),
+        "last_line": error_of(state, first).text,
+        "command": repair.command if repair is not None else "",
+        "repair": repair_view(repair) if repair is not None else None,
+        "jobs": await list_cooperatively(
+            _job_view(state, job, problem, usual, since_ms) for job, problem in _with_jobs(state, listed)
+        ),
+        "job_count": len(of_jobs),
     }
+    if cause.is_recovered:
+        view["recovered"] = True
     if cause.silenced_until_ms:
         view["silenced_until"] = instant(cause.silenced_until_ms)
     if cause.flow_id and (known := find_flow(state, cause.flow_id)) is not None:
         skipped = sum(step.state is RunState.SKIPPED and step.failed for step in known.steps.values())
         view["flow"] = {"id": cause.flow_id, "job": known.flow.job_key, "skipped": skipped}
-    if cause.kind in (ProblemKind.FAILED, ProblemKind.FLOW) and (change := _preceding_change(state, named)):
+    if cause.kind in _FAILURES and (change := _preceding_change(state, named)):
         view["change"] = change
     return view
 
 
-def _with_jobs(state: ClusterState, cases: Iterable[Case]) -> Iterable[tuple[Job, Case]]:
-    found = ((state.jobs.get(state.job_uids.get(case.subject, "")), case) for case in cases)
-    return ((job, case) for job, case in found if job is not None)
+def _held_jobs(state: ClusterState, problem: Problem) -> list[Problem]:
+    """Return the problem of a node with disconnected attempts once for each job that has one of them."""
+    ids = [node_id for node_id in state.live_attempts if name_of(state, node_id) == problem.subject]
+    runs = {run.job_key: run.parent or run.id for node_id in ids for run, _ in disconnected_on(state, node_id)}
+    return [problem._replace(subject=key, run_id=runs[key]) for key in sorted(runs)]
 
 
-def _job_view(state: ClusterState, cause: Cause, job: Job, case: Case, usual: Mapping[str, Usual]) -> api.AffectedJob:
-    run = find_run(state, case.run_id) if case.run_id else None
-    row = row_of_run(state, run) if run is not None else None
-    also = FOLLOW_FROM_FAILURES if cause.kind in (ProblemKind.FAILED, ProblemKind.FLOW) else ()
+def _with_jobs(state: ClusterState, problems: Iterable[Problem]) -> Iterator[tuple[Job, Problem]]:
+    found = ((state.jobs.get(state.job_uids.get(problem.subject, "")), problem) for problem in problems)
+    return ((job, problem) for job, problem in found if job is not None)
+
+
+def _job_view(
+    state: ClusterState, job: Job, problem: Problem, usual: Mapping[str, Usual], since_ms: int
+) -> api.AffectedJob:
+    run = find_run(state, problem.run_id) if problem.run_id else None
+    row = row_of_run(state, run) if run is not None else problem.row
+    also = FOLLOW_FROM_FAILURES if problem.kind in _FAILURES and problem.is_open else ()
+    repair, open_slots = advice_for(state, problem, since_ms)
     view: api.AffectedJob = {
         "key": job.key,
-        "run": case.run_id,
-        "count": case.times,
-        "since": instant(case.since_ms),
-        "last": instant(case.last_ms),
-        "reason": case.reason,
+        "run": problem.run_id,
+        "count": problem.times,
+        "since": instant(problem.since_ms),
+        "last": instant(problem.last_ms),
+        "reason": problem.with_notes(problem.reason),
         "outcome": row.outcome if row else "",
         "attempts": row.attempts if row else 0,
         "nodes": named_nodes(row.nodes)[0][:NODES_NAMED] if row else [],
@@ -81,16 +207,26 @@ def _job_view(state: ClusterState, cause: Cause, job: Job, case: Case, usual: Ma
         "application": isinstance(job.definition.task, ApplicationTask),
         "live": job.uid in state.live_runs,
         "slots": recent_slots(state, job.uid, SLOTS_SHOWN),
+        "open_slots": open_slots,
+        "repair": repair_view(repair) if repair is not None else None,
     }
     if job.key in usual:
         view["usual_ms"] = usual[job.key].median_ms
     return view
 
 
-def _preceding_change(state: ClusterState, cases: Iterable[Case]) -> api.PrecedingChange | None:
+def _preceding_change(state: ClusterState, problems: Iterable[Problem]) -> api.PrecedingChange | None:
     """Return the first edit among these jobs that came after the job's last success, and before its first failure."""
-    for job, case in _with_jobs(state, cases):
+    for job, problem in _with_jobs(state, problems):
         change = last_change(job)
-        if change.number > 1 and change.at_ms and last_success_ms(state, job) <= change.at_ms <= case.since_ms:
-            return {"job": job.key, "at": instant(change.at_ms), "by": change.author, "revision_number": change.number}
+        if change.number > 1 and change.at_ms and last_success_ms(state, job) <= change.at_ms <= problem.since_ms:
+            view: api.PrecedingChange = {
+                "job": job.key,
+                "at": instant(change.at_ms),
+                "by": change.author,
+                "revision_number": change.number,
+            }
+            if (repair := repair_of_edit(state, job)) is not None:
+                view["repair"] = repair_view(repair)
+            return view
     return None

@@ -10,7 +10,7 @@ from peercron.errors import Refused
 from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively
 from peercron.node.history.failed_slots import Usual, usual_durations
 from peercron.node.port import NodePort
-from peercron.views.activity_report import LONG_MS_MIN, is_too_long, longest_running, started_ms
+from peercron.views.long_runs import LONG_MS_MIN, is_too_long, longest_running, started_ms
 
 #: Only this many of the oldest runs are compared with their usual durations.
 COMPARED_MAX: Final = 100

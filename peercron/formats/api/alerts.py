@@ -17,6 +17,7 @@ class Alert(TypedDict):
     run: id of the last run, slot or flow that had the problem; empty if no run, slot or flow is involved
     last_line: the error line of that run; empty: there is none
     repair: missing: there is none
+    covered_by: the subject of another problem that says it all; missing: there is none
     told: channels that have been notified
     waiting: channels that will be notified soon
     """
@@ -30,8 +31,29 @@ class Alert(TypedDict):
     reason: str
     last_line: str
     repair: NotRequired[RepairView]
+    covered_by: NotRequired[str]
     told: list[str]
     waiting: list[str]
+
+
+class ProblemWithoutAlert(TypedDict):
+    """A problem of /v1/problems that has no open alert, for example a night of a flow that a later night has passed.
+
+    last_line: the error line of its run; empty: there is none
+    recovered: true if a later slot has succeeded, but the work of these slots is undone
+    repair: missing: there is none
+    """
+
+    problem: str
+    subject: str
+    since: Instant
+    last: Instant
+    count: Count
+    run: str
+    reason: str
+    last_line: str
+    recovered: bool
+    repair: NotRequired[RepairView]
 
 
 class SilenceView(TypedDict):
@@ -69,11 +91,13 @@ class SilenceSet(TypedDict):
 class AlertList(TypedDict):
     """Open problems, the oldest first.
 
+    without_alert: the other problems of the last day
     cluster: channels for problems of the cluster, its nodes and its queues
     outage_told: true if the cluster has no leader, and this node has sent an alert about that
     """
 
     alerts: list[Alert]
+    without_alert: NotRequired[list[ProblemWithoutAlert]]
     cluster: list[str]
     silences: list[SilenceView]
     outage_told: bool

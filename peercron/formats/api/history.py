@@ -130,7 +130,7 @@ class HistoryCopy(TypedDict):
 
 _TROUBLES: Final = (
     "failed", "missed", "waiting", "running", "lost", "away", "history", "stopped",
-    "stalled", "flapping", "unfinished",
+    "stalled", "flapping", "unfinished", "workers_lost", "disconnected",
     "flow", "flow_late", "late", "long", "no_success", "no_spare", "dead_letters", "clock", "disk", "certificate",
 )  # fmt: skip
 
@@ -140,8 +140,8 @@ class ReportTrouble(TypedDict):
 
     what: kind of trouble: "failed" or "missed" slots, a run "waiting" for a node, a run that has been "running"
         for a long time, a "lost" node, or a node that was "away" and is back, a "history" that lacks a part of the
-        period, an "unfinished" step of a flow, or a step that a user has "stopped" by a pause or a cancel; other
-        values are kinds of open problems
+        period, an "unfinished" step of a flow, or a step that a user has "stopped" by a pause or a cancel; a node
+        with "disconnected" attempts; other values are kinds of open problems
     name: the job, queue, node or cluster
     at: for "failed", "missed", "waiting", "unfinished" and "stopped": the time of the slot; for "running": the start
         of the run; for all other kinds: when the trouble began

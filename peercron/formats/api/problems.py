@@ -89,8 +89,9 @@ class ProblemGroup(TypedDict):
     last_line: the error line; empty: there is none
     command: a command that helps the first job or the subject; empty: there is none
     repair: that command as data; null: there is none
+    recovered: true if a later slot has succeeded, but the work of these slots is undone; else missing
     silenced_until: missing unless a silence stops its alerts
-    jobs: some of the jobs that have it, sorted by key; empty: its subject is no job
+    jobs: some of the jobs that have it, sorted by key; empty: it concerns no job
     job_count: number of all jobs that have it
     """
 
@@ -103,6 +104,7 @@ class ProblemGroup(TypedDict):
     last_line: str
     command: str
     repair: NotRequired[RepairView | None]
+    recovered: NotRequired[bool]
     silenced_until: NotRequired[Instant]
     flow: NotRequired[StoppedFlow]
     change: NotRequired[PrecedingChange]
@@ -126,11 +128,12 @@ class EndedProblem(TypedDict):
 
 
 class Problems(TypedDict):
-    """The open problems, and those that have ended by themselves.
+    """The open problems, and those that have ended with no work left undone.
 
     verdict: how the cluster is doing; silenced problems count too
-    problems: failures first, each kind with the newest first; silenced ones last
-    total: number of all problems that are not silenced
+    problems: failures first, each kind with the newest first; then recovered ones, and silenced ones last
+    total: number of all problems that are neither recovered nor silenced
+    recovered: number of the recovered problems that are not silenced
     more: number of the problems that are left out
     ended: the newest first
     ended_count: number of all problems that have ended
@@ -142,6 +145,7 @@ class Problems(TypedDict):
     verdict: NotRequired[Verdict]
     problems: list[ProblemGroup]
     total: Count
+    recovered: NotRequired[Count]
     silenced: Count
     more: Count
     ended: list[EndedProblem]

@@ -22,16 +22,17 @@ RepairKind = Literal[
 class RepairView(TypedDict):
     """The next step that ends a problem once its cause is gone. It repeats no work that has succeeded.
 
-    kind: "look" changes nothing: no request repairs the problem, and the command shows more about it
+    kind: "look": no request repairs the problem, so the command shows more about it, or is for the lost host
     command: the same step for a shell
     job: the job that the step concerns; for a backfill of a flow, its first job
     run: id of the run to retry, or to look at
+    alone: true if the retry must not start the jobs after it; else missing
     flow: id of the flow to retry, or to look at
     first_slot: where a backfill begins
     last_slot: where it ends
     queue: the queue whose dead letters are replayed
     node: the member or the worker to confirm down, or to look at
-    node_kind: which of the two that node is
+    node_kind: which of the two is confirmed down
     group: the group of workers to look at
     revision_number: the revision to restore
     """
@@ -40,6 +41,7 @@ class RepairView(TypedDict):
     command: str
     job: NotRequired[Key]
     run: NotRequired[str]
+    alone: NotRequired[bool]
     flow: NotRequired[str]
     first_slot: NotRequired[Instant]
     last_slot: NotRequired[Instant]

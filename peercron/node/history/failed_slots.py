@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import RunState
-from peercron.node.history.queries import run_at
+from peercron.node.history.queries import find_run
 from peercron.node.history.schema import OUTCOMES, UNSERVED
 
 _FAILED: Final = (RunState.FAILED, RunState.TIMED_OUT, RunState.LOST)
@@ -19,6 +19,17 @@ _NUMBERS: Final = ", ".join(map(str, [*(OUTCOMES.index(outcome) for outcome in _
 #: DURATIONS_MIN successful runs has no usual duration.
 DURATIONS_COMPARED: Final = 100
 DURATIONS_MIN: Final = 5
+#: Matches the rows `bad` of a period that have failed or were missed, and whose slot nothing has made up for since.
+_UNDONE: Final = (
+    f"ended_ms BETWEEN ? AND ? AND outcome <> 0 AND outcome IN ({_NUMBERS}) AND NOT EXISTS"  # noqa: S608
+    " (SELECT 1 FROM runs AS good WHERE good.job = bad.job AND good.slot_ms = bad.slot_ms"
+    " AND (good.outcome = 0 OR good.reason = ? AND good.ended_ms > bad.ended_ms))"
+)
+_IS_MISSED: Final = f"outcome IN ({', '.join(map(str, _MISSED))})"
+_IS_DUE: Final = (
+    "NOT manual OR name LIKE '%-%' OR EXISTS"
+    " (SELECT 1 FROM runs AS due WHERE due.job = bad.job AND due.slot_ms = bad.slot_ms AND NOT due.manual)"
+)
 
 
 class Trouble(NamedTuple):
@@ -32,6 +43,8 @@ class Trouble(NamedTuple):
     last_slot_ms: int
     #: True: a later slot of the job has succeeded.
     recovered: bool
+    #: True: users have made all these slots with `job run`, so none of them was due.
+    by_hand: bool = False
 
 
 class Usual(NamedTuple):
@@ -48,21 +61,27 @@ def open_troubles(connection: sqlite3.Connection, since_ms: int, until_ms: int, 
     The summary with the newest slot comes first.
     """
     found = connection.execute(
-        f"SELECT job, outcome IN ({', '.join(map(str, _MISSED))}) AS missed, COUNT(*), MIN(slot_ms), MAX(slot_ms)"  # noqa: S608
-        f" FROM runs AS bad WHERE ended_ms BETWEEN ? AND ? AND outcome <> 0 AND outcome IN ({_NUMBERS}) AND NOT EXISTS"
-        "  (SELECT 1 FROM runs AS good WHERE good.job = bad.job AND good.slot_ms = bad.slot_ms"
-        "  AND (good.outcome = 0 OR good.reason = ? AND good.ended_ms > bad.ended_ms))"
-        " GROUP BY job, missed ORDER BY MAX(slot_ms) DESC LIMIT ?",
+        f"SELECT job, {_IS_MISSED} AS missed, COUNT(DISTINCT slot_ms), MIN(slot_ms), MAX(slot_ms), MAX({_IS_DUE})"  # noqa: S608
+        f" FROM runs AS bad WHERE {_UNDONE} GROUP BY job, missed ORDER BY MAX(slot_ms) DESC LIMIT ?",
         (since_ms, until_ms, str(NOT_NEEDED), limit),
     ).fetchall()
     troubles = []
-    for job, is_missed, count, first_ms, last_ms in found:
-        newest = run_at(connection, job, last_ms)
-        if newest is not None:
+    for job, is_missed, count, first_ms, last_ms, is_due in found:
+        if (newest := _last_trouble(connection, job, last_ms, is_missed=is_missed)) is not None:
             succeeded = "SELECT 1 FROM runs WHERE job = ? AND slot_ms > ? AND outcome = 0 LIMIT 1"
             recovered = connection.execute(succeeded, (job, last_ms)).fetchone() is not None
-            troubles.append(Trouble(newest, bool(is_missed), count, first_ms, last_ms, recovered))
+            troubles.append(Trouble(newest, bool(is_missed), count, first_ms, last_ms, recovered, not is_due))
     return troubles
+
+
+def _last_trouble(connection: sqlite3.Connection, job: int, slot_ms: int, *, is_missed: bool) -> HistoryRow | None:
+    """Return the slot's last row that has failed or was missed. A retry that was skipped or cancelled may follow it."""
+    found = connection.execute(
+        "SELECT uid, name FROM runs JOIN jobs ON jobs.id = job WHERE job = ? AND slot_ms = ?"  # noqa: S608
+        f" AND outcome IN ({_NUMBERS}) AND ({_IS_MISSED}) = ? ORDER BY ended_ms DESC LIMIT 1",
+        (job, slot_ms, is_missed),
+    ).fetchone()
+    return None if found is None else find_run(connection, f"{found[0]}/{found[1] or slot_ms}")
 
 
 def usual_durations(connection: sqlite3.Connection, keys: Collection[str]) -> dict[str, Usual]:

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
+from peercron.views.problems.repairs import Repair, repair_view
+
 if TYPE_CHECKING:
     from peercron.formats.api.cluster import FindingView
 
@@ -30,17 +32,25 @@ class Finding:
     what: str
     #: How to solve the problem, with the command if there is one.
     advice: str
+    #: These two are set only for an entry of the list of problems.
+    last_line: str = ""
+    repair: Repair | None = None
 
     @property
     def view(self) -> FindingView:
         """Return the finding as JSON."""
-        return {
+        view: FindingView = {
             "severity": self.severity.value,
             "check": self.check,
             "where": self.where,
             "what": self.what,
             "advice": self.advice,
         }
+        if self.last_line:
+            view["last_line"] = self.last_line
+        if self.repair is not None:
+            view["repair"] = repair_view(self.repair)
+        return view
 
 
 def critical(check: str, where: str, what: str, advice: str) -> Finding:

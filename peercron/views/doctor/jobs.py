@@ -1,4 +1,4 @@
-"""Findings on jobs: no matching node, long pauses, failures, missed slots, and runs that wait for a node."""
+"""Findings on jobs: no matching node, long pauses, and runs that wait for a node."""
 
 from __future__ import annotations
 
@@ -6,36 +6,24 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from peercron.core.apply.alerts.problems import ALERTS_LEVEL, problem_id
-from peercron.core.apply.ledger import entries_kept
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import Problem, ProblemKind
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.model.policies import Overlap
-from peercron.core.model.runs import NO_RUN_STATES, LedgerEntry, RunState
-from peercron.core.model.slice_mode import is_leaderless
+from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.placement.eligibility import definition_for_placement, exclusion, is_candidate
 from peercron.core.queries.health_checks import health_problem
-from peercron.core.queries.packed_runs import has_outcome, unpack_entry
-from peercron.core.queries.runs import packed_since
+from peercron.core.queries.packed_runs import unpack_entry
 from peercron.core.queries.workers import nodes_for
-from peercron.core.reasons import first_code, words
+from peercron.core.reasons import words
 from peercron.units import counted, span
 from peercron.views.capacity_shortages import due_ms, full_members, shortages
 from peercron.views.disconnected_attempts import disconnection
 from peercron.views.doctor.finding import Finding, note, warning
 from peercron.views.doctor.workers import of_job_on_workers
 from peercron.views.job_nodes import has_eligible
-from peercron.views.json_rows import instant
 
 #: Time after which a paused job is reported, because somebody may have forgotten to resume it.
 PAUSED_LONG_MS: Final = 7 * 24 * 3_600_000
-#: In a cluster with members of release 0.2.0, a job is reported after this many failures in a row. In other clusters,
-#: one failure is enough.
-FAILURES_IN_ROW: Final = 3
-#: How long a missed slot is reported in a cluster that still has members of release 0.2.0.
-LATELY_MS: Final = 3_600_000
 #: A waiting run is reported after this time. The exception is a run that waits because nodes are full: it is reported
 #: at once as a note, which becomes a warning after this time.
 WAITS_LONG_MS: Final = 600_000
@@ -44,12 +32,10 @@ WAITS_LONG_MS: Final = 600_000
 UNSTARTED_IN_ROW: Final = 3
 #: How many of a job's newest ledger entries are examined.
 ENTRIES_EXAMINED: Final = 50
-#: Outcome of a failed run -> the words that complete the message "the last run ...".
-FAILURES: Final = {RunState.FAILED: "failed", RunState.TIMED_OUT: "timed out", RunState.LOST: "was lost"}
 
 
 def of_job(state: ClusterState, job: Job, now_ms: int) -> Iterator[Finding]:
-    """Yield findings on one job: no matching node, a long pause, slots that were not started, failures or misses."""
+    """Yield findings on one job: no matching node, a long pause, or slots that were not started."""
     yield from of_job_on_workers(state, job) if job.definition.workers else _no_matching_node(state, job)
     if job.paused and now_ms - job.updated_ms >= PAUSED_LONG_MS:
         name = short_name(job.key)
@@ -61,9 +47,6 @@ def of_job(state: ClusterState, job: Job, now_ms: int) -> Iterator[Finding]:
             f"peercron job resume {name}; if it is not needed any more: peercron job rm {name}",
         )
     yield from _unstarted(state, job, now_ms)
-    newest = _newest(state, job)
-    yield from _failing(state, job, newest, now_ms)
-    yield from _missing(state, job, now_ms)
 
 
 def of_waiting(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
@@ -174,88 +157,6 @@ def _no_matching_node(state: ClusterState, job: Job) -> Iterator[Finding]:
     if unknown:
         what = f"`nodes` contains {', '.join(unknown)}, but this cluster has no such node"
         yield note("job_names_stranger", _at(job), what, explain)
-
-
-def _failing(state: ClusterState, job: Job, newest: list[LedgerEntry], now_ms: int) -> Iterator[Finding]:
-    runs = [entry for entry in newest if entry.outcome not in NO_RUN_STATES]
-    failed = 0
-    while failed < len(runs) and runs[failed].outcome in FAILURES:
-        failed += 1
-    problem = _problem(state, ProblemKind.FAILED, job)
-    if failed >= (1 if problem is not None else FAILURES_IN_ROW):
-        last = runs[0]
-        reason = f": {words(last.reason)}" if words(last.reason) else ""
-        # `problem.count` can be larger, because it includes failures that are older than the entries in `newest`.
-        count = max(failed, problem.count if problem is not None else 0)
-        series = "the last run" if count == 1 else f"the last {count} runs did not succeed; the last one"
-        verb = FAILURES[last.outcome]
-        what = f"{series} {verb}{reason.removeprefix(f': {verb}')}"  # a reason can be "timed out after 5 s"
-        advice = f"run show {last.run_id}" if job.definition.workers else f"job logs {short_name(job.key)}"
-        yield warning("job_fails", _at(job), what, f"peercron {advice}")
-    elif problem is not None:  # all runs after the failure were cancelled or skipped
-        what = f"no run has succeeded since one failed {span(now_ms - problem.last_ms)} ago: {words(problem.reason)}"
-        yield warning("job_fails", _at(job), what, f"peercron run show {problem.run_id}")
-
-
-def _missing(state: ClusterState, job: Job, now_ms: int) -> Iterator[Finding]:
-    problem, since_ms = _problem(state, ProblemKind.MISSED, job), now_ms - LATELY_MS + 1
-    if state.level >= ALERTS_LEVEL:
-        if problem is None:
-            return
-        since_ms = problem.since_ms
-    recent = packed_since(state, job.uid, since_ms)
-    missed = [entry for packed in recent if (entry := _missed_entry(job, packed)) is not None]
-    if missed:
-        first, last = missed[0], missed[-1]
-        # A full ledger may have dropped older missed slots.
-        more = " or more" if len(recent) >= entries_kept(state) else ""
-        were = "slot was" if len(missed) == 1 and not more else "slots were"
-        ago, why = span(now_ms - first.decided_ms), words(last.reason).removeprefix("missed: ")
-        what = f"{len(missed)}{more} {were} missed, the first {ago} ago; the last one: {why}"
-        yield warning("slots_missed", _at(job), what, _after_misses(job, first.slot_ms, last.slot_ms))
-    elif problem is not None:  # the entries of the missed slots are no longer in the ledger
-        what = f"no run has succeeded since slots were missed {span(now_ms - problem.last_ms)} ago"
-        yield warning("slots_missed", _at(job), what, f"peercron job explain {short_name(job.key)}")
-
-
-def _missed_entry(job: Job, packed: bytes) -> LedgerEntry | None:
-    """Return the ledger entry if its slot was missed, or was skipped because there was no leader."""
-    if not (has_outcome(packed, RunState.MISSED) or has_outcome(packed, RunState.SKIPPED)):
-        return None
-    entry = unpack_entry(job.uid, packed)
-    return entry if entry.outcome is RunState.MISSED or first_code(entry.reason) == "no_leader" else None
-
-
-def _problem(state: ClusterState, kind: ProblemKind, job: Job) -> Problem | None:
-    """Return the job's open problem of this kind. None: there is none, or the cluster does not store problems yet."""
-    return state.problems.get(problem_id(kind, job.key))
-
-
-def _after_misses(job: Job, from_ms: int, to_ms: int) -> str:
-    """Return the advice for the user about the job's missed slots."""
-    name = short_name(job.key)
-    if is_leaderless(job.definition):
-        future = f"to see which nodes run the next slots: peercron job next {name}"
-        return f"to see why: peercron job explain {name}; {future}; missed slots in mode slice cannot be made up for"
-    if job.definition.overlap is Overlap.REPLACE:
-        run = f"to run the job now: peercron job run {name} (overlap replace allows no backfill)"
-        return f"to see why: peercron job explain {name}; {run}"
-    backfill = f"peercron job backfill {name} --from {instant(from_ms)} --to {instant(to_ms)}"
-    return f"to see why: peercron job explain {name}; to run the missed slots: {backfill}"
-
-
-def _newest(state: ClusterState, job: Job) -> list[LedgerEntry]:
-    """Return at most ENTRIES_EXAMINED of the job's latest ledger entries, newest first.
-
-    The list goes back no further than the most recent run that did not fail, and includes that run.
-    """
-    newest = []
-    for packed in islice(reversed(state.ledger.get(job.uid, ())), ENTRIES_EXAMINED):
-        entry = unpack_entry(job.uid, packed)
-        newest.append(entry)
-        if entry.outcome not in FAILURES and entry.outcome not in NO_RUN_STATES:
-            break
-    return newest
 
 
 def _at(job: Job) -> str:

@@ -9,7 +9,6 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import LEVEL, members_behind
 from peercron.core.reasons import words
 from peercron.units import counted, span
-from peercron.views.disconnected_attempts import confirm_down_advice, member_disconnection
 from peercron.views.doctor.finding import Finding, critical, note, warning
 
 if TYPE_CHECKING:
@@ -52,10 +51,6 @@ def of_members(status: Status, state: ClusterState, now_ms: int) -> Iterator[Fin
         yield from _member(row, has_leader=status["leader"] is not None)
         if row.get("drained"):
             yield _drained(row)
-    for member_id, member in tuple(state.members.items()):
-        if member_id in state.members and (what := member_disconnection(state, member_id, now_ms)):
-            advice = f"bring the node back; {confirm_down_advice(state, member_id)}"
-            yield warning("attempts_disconnected", f"node {member.info.name}", what, advice)
     for invitation in tuple(state.invitations.values()):
         if now_ms - invitation.invited_ms >= INVITED_LONG_MS:
             node = invitation.name or invitation.address

@@ -1,4 +1,4 @@
-"""Findings on queues and locks: old items, dead letters, locks that are held for long, and locks with many waiters."""
+"""Findings on queues and locks: old items, locks that are held for long, and locks with many waiters."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.message_queues import Queue, oldest_ms
 from peercron.core.names import short_name
-from peercron.core.reasons import words
 from peercron.units import counted, span
 from peercron.views.doctor.finding import Finding, note, warning
 
@@ -23,7 +22,7 @@ WAITERS_MANY: Final = 100
 
 
 def of_queues(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
-    """Yield findings on items that have waited long, and on dead letters of any age.
+    """Yield findings on items that have waited long.
 
     Also yields None once per queue, so that the caller can let other work run during a long search.
     """
@@ -33,7 +32,6 @@ def of_queues(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
         yield None
         if queue.key not in dead_letter_queues:
             yield from _old(state, queue, now_ms)
-        yield from _dead(state, queue)
 
 
 def of_lock(state: ClusterState, key: str, now_ms: int) -> Iterator[Finding]:
@@ -60,13 +58,3 @@ def _old(state: ClusterState, queue: Queue, now_ms: int) -> Iterator[Finding]:
         what = f"{counted(items, 'item')} in the queue, one of them waiting for {span(now_ms - since_ms)}"
         advice = f"check that consumers run and keep up; peercron queue peek {short_name(queue.key)}"
         yield warning("queue_old", f"queue {queue.key}", what, advice)
-
-
-def _dead(state: ClusterState, queue: Queue) -> Iterator[Finding]:
-    dead_letters = f"{queue.namespace}/{queue.dead_letter_name}"
-    dead = state.items.get(dead_letters, {})
-    if dead:
-        reason = words(next(reversed(dead.values())).reason) or "too many deliveries"
-        what = f"{counted(len(dead), 'item')} in the dead-letter queue; the last one: {reason}"
-        advice = f"peercron queue peek {short_name(dead_letters)}, then peercron queue replay {short_name(queue.key)}"
-        yield warning("dead_letters", f"queue {queue.key}", what, advice)

@@ -1,4 +1,4 @@
-"""Findings on workers, one for each group: offline and drained workers, other releases, and tokens that run out."""
+"""Findings on workers, one for each group: stopped and drained workers, other releases, and tokens that run out."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.workers import Worker
 from peercron.core.names import short_name
 from peercron.core.placement.eligibility import is_candidate
-from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.queries.workers import nodes_for, worker_index, worker_named, workers_of
 from peercron.units import counted, span
 from peercron.views.doctor.finding import Finding, note, warning
@@ -27,20 +26,12 @@ def of_group(state: ClusterState, group: str, now_ms: int) -> Iterator[Finding]:
     where, rows = f"group {group}", by_name(workers_of(state, (group,)))
     workers = [worker for worker in rows if not worker.removed]
     remove = f"if they are gone for good: peercron worker remove --offline --group {group}"
-    if lost := [worker for worker in workers if worker.is_missed]:
-        first = span(max(0, now_ms - min(worker.expired_ms or now_ms for worker in lost)))
-        what = f"{_share(lost, workers)} lost, the first for {first}: {_names(lost)}"
-        yield warning("workers_lost", where, what, f"peercron worker list --group {group} --state lost; {remove}")
     if stopped := [worker for worker in workers if not (worker.open or worker.lost or worker.ephemeral)]:
         what = f"{_share(stopped, workers)} stopped: {_names(stopped)}"
         yield note("workers_stopped", where, what, f"start them; {remove}")
     if drained := [worker for worker in workers if worker.info.id in state.drained]:
         what = f"{_share(drained, workers)} drained: {_names(drained)}"
         yield note("workers_drained", where, what, "when their maintenance is over: peercron worker undrain NAME…")
-    if cut_off := [worker for worker in rows if disconnected_on(state, worker.info.id)]:
-        what = f"disconnected attempts may still run on {counted(len(cut_off), 'worker')}: {_names(cut_off)}"
-        advice = "bring them back; for each host that is off: peercron worker confirm-down NAME"
-        yield warning("attempts_disconnected", where, what, advice)
     yield from _releases(state, group, [worker for worker in workers if worker.open])
     yield from _tokens(state, group, [worker for worker in workers if worker.ephemeral], now_ms)
 

@@ -37,7 +37,7 @@ def test_lists_begin_with_counts_and_stay_short(shell, count):
     assert listed.splitlines()[2].split()[:3] == ["web", f"{count - 50}/{count}", "50"]
     assert "and 30 more lost workers" in listed
     assert max(map(len, listed.splitlines())) <= 80
-    assert "workers lost" in screen(shell, "status").splitlines()[0]
+    assert "degraded" in screen(shell, "status").splitlines()[0]
     assert f"workers  {count - 47} of {count + 3} online, 50 lost, in 2 groups" in screen(shell, "top", "--once")
     assert f"group web: 50 of {count:,} workers are lost" in screen(shell, "doctor")
     assert "peercron worker list --group web --state lost" in screen(shell, "report", "--since", "1h")

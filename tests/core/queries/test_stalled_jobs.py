@@ -16,10 +16,9 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import AtTrigger, ManualTrigger
 from peercron.core.planner.job_problems import problems_of_jobs
 from peercron.core.reasons import words
-from peercron.views.activity_report import problem_lines
-from peercron.views.doctor.alerts import of_problems
 from tests.core.apply.alerts.watched_cluster import FAILED, MINUTE, SUCCEEDED, WatchedCluster
 from tests.core.builders import HOUR, NOW, SECOND, only_run
+from tests.views.listed_problems import findings, report_lines
 
 DAY = 24 * HOUR
 
@@ -42,9 +41,8 @@ def test_a_run_that_hangs_is_told_once_and_is_in_the_doctor_and_the_report(shop)
     assert (
         reason(shop) == f"at least 14 slots have passed without a success: run {shop.running()[0].id} is still running"
     )
-    problems = shop.state.problems.values()
-    assert [finding.check for finding in of_problems(shop.state, problems, "a", shop.now_ms)] == ["job_stalled"]
-    assert [(line.what, line.is_wrong) for line in problem_lines(shop.state, problems)] == [("stalled", True)]
+    assert [finding.check for finding in findings(shop.state, shop.now_ms)] == ["job_stalled"]
+    assert [(line.what, line.is_wrong) for line in report_lines(shop.state, shop.now_ms)] == [("stalled", True)]
 
 
 @pytest.mark.parametrize("outcome", [AttemptState.SUCCEEDED, AttemptState.CANCELLED])

@@ -1,66 +1,15 @@
-"""Findings on open problems, and on channels that do not work."""
+"""Findings on channels that do not work."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
-import pytest
-
-from peercron.core.commands.runs import RunJob
 from peercron.core.model.alerts import Channel, ChannelKind, Notice, NoticeKind, Problem, ProblemKind
 from peercron.core.model.policies import Notify
-from peercron.core.model.runs import AttemptState
-from peercron.core.model.triggers import ManualTrigger
-from peercron.views.doctor.alerts import DROP_SHOWN_MS, of_channels, of_missing_channels, of_problems
-from peercron.views.doctor.finding import warning
-from tests.core.builders import HOUR, NOW, cluster, done, finished, only_run, place, put
+from peercron.views.doctor.alerts import DROP_SHOWN_MS, of_channels, of_missing_channels
+from tests.core.builders import HOUR, NOW, cluster, put
 
 LATER = NOW + HOUR
-
-
-@pytest.mark.parametrize(
-    ("kind", "check"),
-    [
-        (ProblemKind.LATE, "run_late"),
-        (ProblemKind.LONG, "run_long"),
-        (ProblemKind.NO_SUCCESS, "job_without_success"),
-        (ProblemKind.FAILED, ""),
-    ],
-)
-def test_a_broken_expectation_is_reported_with_its_age(kind: ProblemKind, check: str) -> None:
-    state = cluster("a")
-    put(state)
-    state.problems["x"] = Problem(kind, "default/job", NOW, NOW, 1, reason="why")
-    state.problems["y"] = Problem(kind, "default/gone", NOW, NOW, 1, reason="why")
-    expected = warning(check, "job default/job", "why, first noticed 1h 0m ago", "peercron job explain job")
-    assert list(of_problems(state, state.problems.values(), "a", LATER)) == ([expected] if check else [])
-
-
-def test_a_node_reports_the_problems_that_other_nodes_found_on_their_hosts() -> None:
-    state = cluster("a", "b")
-    for name in ("a", "b"):
-        state.problems[name] = Problem(ProblemKind.DISK, name, NOW, NOW, 1, reason="the disk is full")
-    advice = "run `peercron doctor --addr` with the address of b"
-    assert list(of_problems(state, state.problems.values(), "a", LATER)) == [
-        warning("disk_full", "node b", "the disk is full", advice)
-    ]
-
-
-def test_a_failed_flow_names_the_step_and_the_command_that_continues_it() -> None:
-    state = cluster("a")
-    put(state, trigger=ManualTrigger())
-    put(state, "step", trigger=ManualTrigger(), after=("default/job",))
-    flow = str(done(state, RunJob("default/job")).value)
-    done(state, finished(only_run(state)))
-    place(state)
-    done(state, finished(only_run(state, "step"), AttemptState.FAILED, reason="exit code 1"))
-    (finding,) = of_problems(state, state.problems.values(), "a", LATER)
-    assert (finding.check, finding.where, finding.advice) == (
-        "flow_failed",
-        "job default/job",
-        f"peercron flow retry {flow}",
-    )
-    assert finding.what == "the flow failed in step: exit code 1, first noticed 1h 0m ago"
 
 
 def test_a_channel_is_reported_while_its_last_message_is_not_sent() -> None:
@@ -96,10 +45,3 @@ def test_a_dropped_alert_is_reported_for_some_days() -> None:
     assert (finding.check, finding.where) == ("alerts_dropped", "channel mail")
     assert finding.what == "an alert was dropped 1h 0m ago (2 notices in all): why"
     assert list(of_channels(state, NOW + DROP_SHOWN_MS)) == []
-
-
-def test_a_flapping_job_points_to_its_run() -> None:
-    state = cluster("a")
-    put(state)
-    (finding,) = of_problems(state, [Problem(ProblemKind.FLAPPING, "default/job", NOW, NOW, 1, "1/5")], "a", LATER)
-    assert (finding.check, finding.advice) == ("job_flapping", "peercron run show 1/5")

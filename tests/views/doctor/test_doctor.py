@@ -8,39 +8,32 @@ from typing import Any
 
 import pytest
 
-from peercron.core.apply.alerts.problems import ALERTS_LEVEL
 from peercron.core.cluster_state import ClusterState
-from peercron.core.command_result import Refusal
 from peercron.core.commands.cluster_pause import PauseCluster
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.jobs import PauseJob, ResumeJob
 from peercron.core.commands.locks import AcquireLock
 from peercron.core.commands.members import DrainMember, ExpireSession, Invite
 from peercron.core.commands.message_queues import NackItems, PutItem, PutQueue, ReceiveItems
-from peercron.core.commands.runs import Backfill, RunJob
-from peercron.core.commands.slice_mode import RecordSlices
+from peercron.core.commands.runs import RunJob
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.locks import Claim, LockKind
 from peercron.core.model.members import Role, Seat
-from peercron.core.model.policies import Concurrency, FlowPolicy, Misfire, Mode, Overlap
-from peercron.core.model.runs import AttemptState, RunState
-from peercron.core.model.slice_mode import SliceEntry
+from peercron.core.model.policies import Concurrency, Overlap
 from peercron.views.doctor import jobs, members, queues_and_locks
 from peercron.views.doctor.finding import Finding, Severity
-from peercron.views.doctor.flows import of_flows
 from peercron.views.doctor.jobs import (
     ENTRIES_EXAMINED,
-    FAILURES_IN_ROW,
-    LATELY_MS,
     PAUSED_LONG_MS,
     UNSTARTED_IN_ROW,
     WAITS_LONG_MS,
 )
 from peercron.views.doctor.members import BEHIND_MAX, DEAD_MS, INVITED_LONG_MS
 from peercron.views.doctor.queues_and_locks import HELD_LONG_MS, HELD_WHILE_WAITED_MS, ITEM_OLD_MS, WAITERS_MANY
-from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, fired, job, only_run, outcomes, put, refused
+from tests.core.builders import NOW, SECOND, cluster, done, finished, fired, job, only_run, outcomes, put
+from tests.views import listed_problems
 
 HEALTHY: dict[str, Any] = {"role": "voter", "state": "follower", "behind": 0, "version": "1", "drained": False}
 
@@ -114,152 +107,6 @@ def test_a_job_without_a_filter_or_a_pause_is_healthy_however_old_it_is() -> Non
     state = cluster()
     put(state)
     assert of_job(state, NOW + 9 * PAUSED_LONG_MS) == {}, "any node can join and run the job"
-
-
-def _run(state: ClusterState, n: int, outcome: AttemptState) -> None:
-    fired(state, NOW + n * SECOND)
-    done(state, finished(only_run(state), outcome, reason="exit code 3"), NOW + n * SECOND)
-
-
-def test_a_job_that_fails_is_reported_until_it_succeeds() -> None:
-    state = cluster("n1")
-    put(state)
-    _run(state, 1, AttemptState.FAILED)
-    (finding,) = jobs.of_job(state, job(state), NOW)
-    assert (finding.check, finding.what) == ("job_fails", "the last run failed: exit code 3")
-    for n in (2, 3):
-        _run(state, n, AttemptState.TIMED_OUT)
-    (finding,) = jobs.of_job(state, job(state), NOW)
-    assert finding.what == "the last 3 runs did not succeed; the last one timed out: exit code 3"
-    _run(state, 9, AttemptState.SUCCEEDED)
-    assert of_job(state) == {}
-
-
-def test_a_timeout_is_named_once() -> None:
-    state = cluster("n1")
-    put(state)
-    fired(state, NOW + SECOND)
-    done(state, finished(only_run(state), AttemptState.TIMED_OUT, reason="timed out after 50 s"), NOW + SECOND)
-    assert [finding.what for finding in jobs.of_job(state, job(state), NOW)] == ["the last run timed out after 50 s"]
-
-
-def test_a_slot_that_was_missed_in_an_outage_is_reported() -> None:
-    state = cluster("n1")
-    put(state, misfire=Misfire(window_ms=SECOND))
-    fired(state, NOW + SECOND, now_ms=NOW + HOUR, leaderless_through_ms=NOW + HOUR)
-    (finding,) = jobs.of_job(state, job(state), NOW + HOUR)
-    assert finding.what.startswith("1 slot was missed, the first 0s ago; the last one: the cluster had no leader when")
-    assert finding.advice.startswith("to see why: peercron job explain job; to run the missed slots: peercron job back")
-
-
-def test_only_the_failures_since_the_last_success_are_counted() -> None:
-    state = cluster("n1")
-    put(state)
-    ends = (AttemptState.FAILED, AttemptState.SUCCEEDED, AttemptState.FAILED, AttemptState.FAILED)
-    for n, outcome in enumerate(ends, 1):
-        _run(state, n, outcome)
-    state.problems.clear()
-    state.level = ALERTS_LEVEL - 1
-    assert of_job(state) == {}, "without alerts, a job is reported after three failures in a row"
-    _run(state, 5, AttemptState.FAILED)
-    (finding,) = jobs.of_job(state, job(state), NOW)
-    assert finding.what == "the last 3 runs did not succeed; the last one failed: exit code 3"
-
-
-def test_below_the_feature_level_of_alerts_a_job_is_reported_only_after_several_failures() -> None:
-    state = cluster("n1")
-    state.level = ALERTS_LEVEL - 1
-    put(state)
-    for n in range(1, FAILURES_IN_ROW):
-        _run(state, n, AttemptState.FAILED)
-    assert of_job(state) == {}
-    _run(state, 8, AttemptState.FAILED)
-    assert of_job(state) == {"job_fails": Severity.WARNING}
-
-
-def test_skipped_slots_do_not_end_a_series_of_failures() -> None:
-    state = cluster("n1")
-    put(state)
-    for n in (1, 2, 3):
-        _run(state, n, AttemptState.FAILED)
-    done(state, PauseJob("default/job"))
-    fired(state, NOW + 4 * SECOND)
-    assert "job_fails" in of_job(state)
-
-
-def test_missed_slots_are_reported_until_the_job_succeeds() -> None:
-    state = cluster("n1")
-    put(state)
-    decided_ms = NOW + 3 * HOUR
-    fired(state, NOW + SECOND, now_ms=decided_ms)
-    assert of_job(state, decided_ms + 9 * HOUR) == {"slots_missed": Severity.WARNING}
-    _run(state, 4 * 3_600, AttemptState.SUCCEEDED)
-    assert of_job(state, decided_ms + 9 * HOUR) == {}
-
-
-def test_below_the_feature_level_of_alerts_missed_slots_are_reported_for_an_hour() -> None:
-    state = cluster("n1")
-    state.level = ALERTS_LEVEL - 1
-    put(state)
-    decided_ms = NOW + 3 * HOUR
-    fired(state, NOW + SECOND, now_ms=decided_ms)
-    assert of_job(state, decided_ms + LATELY_MS - 1) == {"slots_missed": Severity.WARNING}
-    assert of_job(state, decided_ms + LATELY_MS) == {}
-
-
-def missed(state: ClusterState, now_ms: int) -> Finding:
-    (finding,) = (each for each in jobs.of_job(state, job(state), now_ms) if each.check == "slots_missed")
-    return finding
-
-
-def test_all_slots_that_were_missed_since_the_last_success_are_counted() -> None:
-    state = cluster("n1")
-    put(state)
-    for n in (3, 6, 9):
-        at_ms = NOW + n * HOUR
-        fired(state, at_ms - 2 * HOUR, now_ms=at_ms)
-    assert missed(state, at_ms).what.startswith("3 slots were missed, the first 6h 0m ago; the last one: older than")
-    _run(state, 10 * 3_600, AttemptState.SUCCEEDED)
-    slots = [NOW + 11 * HOUR + n * SECOND for n in range(1, 12)]
-    fired(state, *slots, now_ms=slots[-1])
-    assert missed(state, slots[-1]).what.startswith("10 slots were missed, the first 0s ago; the last one: a later")
-
-
-def test_if_the_ledger_is_full_the_count_of_missed_slots_is_a_minimum() -> None:
-    state = cluster("n1")
-    put(state)
-    for n in range(6):
-        slots = [NOW + (250 * n + nth) * SECOND for nth in range(1, 251)]
-        fired(state, *slots, now_ms=slots[-1])
-        done(state, finished(only_run(state), AttemptState.FAILED), slots[-1])
-    assert missed(state, NOW + 1_500 * SECOND).what.startswith("996 or more slots were missed")
-
-
-def test_missed_slots_come_with_the_backfill_command() -> None:
-    state = cluster("n1")
-    put(state)
-    fired(state, NOW + SECOND, NOW + 2 * SECOND, NOW + 3 * SECOND)
-    assert missed(state, NOW + 3 * SECOND).advice == (
-        "to see why: peercron job explain job; to run the missed slots: peercron job backfill job "
-        "--from 1970-01-01T00:16:41.000Z --to 1970-01-01T00:16:42.000Z"
-    )
-    done(state, Backfill("default/job", (NOW + SECOND, NOW + 2 * SECOND)), NOW + 4 * SECOND)
-    put(state, overlap=Overlap.REPLACE)
-    assert "to run the job now: peercron job run job" in missed(state, NOW + 3 * SECOND).advice
-    assert refused(state, Backfill("default/job", (NOW + SECOND,)), NOW + 4 * SECOND) is Refusal.CONFLICT
-
-
-def test_missed_slots_in_mode_slice_come_without_a_backfill() -> None:
-    state = cluster("n1")
-    own = put(state, mode=Mode.SLICE, slice_ms=10 * SECOND)
-    done(state, RecordSlices("n1", own.uid, (SliceEntry(NOW + 9 * SECOND, RunState.MISSED, "why"),), NOW + 9 * SECOND))
-    finding = missed(state, NOW)
-    assert (finding.what, "backfill" in finding.advice) == (
-        "1 slot was missed, the first 0s ago; the last one: why",
-        False,
-    )
-    assert "which nodes run the next slots: peercron job next job; missed slots in mode slice cannot" in finding.advice
-    assert refused(state, Backfill("default/job", (NOW,))) is Refusal.CONFLICT
 
 
 def test_a_run_that_waits_long_for_a_node_is_reported() -> None:
@@ -368,7 +215,8 @@ def test_dead_letters_are_reported_for_their_original_queue() -> None:
     item = done(state, PutItem("default", "mail", b"1")).value
     token = done(state, ReceiveItems("default", "mail")).index
     done(state, NackItems(token, (item,), reason="no such address"))
-    (finding,) = filter(None, queues_and_locks.of_queues(state, NOW + 10 * ITEM_OLD_MS))
+    assert found(queues_and_locks.of_queues(state, NOW + 10 * ITEM_OLD_MS)) == {}
+    (finding,) = listed_problems.findings(state)
     assert (finding.check, finding.where) == ("dead_letters", "queue default/mail")
     assert finding.what == "1 item in the dead-letter queue; the last one: no such address"
 
@@ -538,18 +386,3 @@ def test_a_paused_cluster_is_reported() -> None:
     state = cluster("a")
     done(state, PauseCluster())
     assert found(members.of_cluster(status(), state)) == {"cluster_paused": Severity.WARNING}
-
-
-def test_a_flow_that_takes_longer_than_allowed_is_reported() -> None:
-    state = cluster("a")
-    put(state, flow=FlowPolicy(within_ms=HOUR))
-    done(state, RunJob("default/job"))
-    assert list(of_flows(state, job(state), NOW + HOUR)) == []
-    (late,) = of_flows(state, job(state), NOW + HOUR + SECOND)
-    assert "has taken 1h 0m, longer than `flow.within` (1h 0m)" in late.what
-    done(state, finished(only_run(state)), NOW + 2 * HOUR)
-    (late,) = of_flows(state, job(state), NOW + 9 * HOUR)
-    assert "took 2h 0m" in late.what
-    done(state, RunJob("default/job"), NOW + 9 * HOUR)
-    done(state, finished(only_run(state)), NOW + 9 * HOUR)
-    assert list(of_flows(state, job(state), NOW + 19 * HOUR)) == [], "the newest flow took less than 1h"

@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 import click
 
 from peercron.cli.errors import DEGRADED, OK
+from peercron.cli.monitoring.problems import why_text
 from peercron.cli.options import common, duration, options_of
-from peercron.cli.output import Column, format_instant, print_message, print_record, print_rows, short_name
-from peercron.cli.terminal.job_output import plain_reason
+from peercron.cli.output import (
+    Column,
+    format_instant,
+    instant_in_words,
+    print_message,
+    print_record,
+    print_rows,
+    short_name,
+)
 
 if TYPE_CHECKING:
-    from peercron.formats.api.alerts import Alert, AlertList
+    from peercron.formats.api.alerts import Alert, AlertList, ProblemWithoutAlert
 
 
 @click.group()
@@ -29,7 +37,9 @@ def list_alerts() -> int:
     """List the open problems, the oldest first. Exit code 5 if there are any."""
     options = options_of()
     answer: AlertList = options.get("/v1/alerts")
-    alerts = answer["alerts"]
+    # A problem whose job has succeeded since is only shown to people, because it does not count for the exit code.
+    others = [row for row in answer.get("without_alert", ()) if options.for_people or not row["recovered"]]
+    rows = sorted([*answer["alerts"], *map(_as_alert, others)], key=lambda row: row["since"])
     columns: tuple[Column[Alert], ...] = (
         Column("PROBLEM", lambda row: row["problem"].replace("_", " ")),
         Column("OF", lambda row: short_name(row["subject"])),
@@ -41,19 +51,25 @@ def list_alerts() -> int:
             priority=2,
         ),
         Column("WHY", _why, below=True),
+        Column("TO REPAIR IT", lambda row: row["repair"]["command"] if "repair" in row else "–", below=True),
         Column("RUN", lambda row: row["run"] or "–", wide=True),
     )
-    print_rows(options, alerts, columns, name="subject")
+    print_rows(options, rows, columns, name="subject")
     for silence in answer["silences"] if options.for_people else ():
         why = f": {silence['why']}" if silence["why"] else ""
-        print_message(options, f"silent until {format_instant(silence['until'], options)}: {silence['pattern']}{why}")
+        print_message(options, f"silent until {instant_in_words(silence['until'], options)}: {silence['pattern']}{why}")
     if options.for_people:
         print_message(options, f"alerts about the cluster go to {', '.join(answer['cluster']) or 'nobody'}")
-    return DEGRADED if alerts else OK
+    return DEGRADED if answer["alerts"] or any(not row["recovered"] for row in others) else OK
+
+
+def _as_alert(row: ProblemWithoutAlert) -> Alert:
+    return cast("Alert", {**row, "told": [], "waiting": []})
 
 
 def _why(row: Alert) -> str:
-    return plain_reason(": ".join(filter(None, [row["reason"], row.get("last_line")]))) or "–"
+    why = why_text(row["reason"], row.get("last_line", ""))
+    return why + f"; follows from the problem of {short_name(row['covered_by'])}" if "covered_by" in row else why
 
 
 @alert.command()
@@ -73,7 +89,7 @@ def silence(pattern: str, for_: float, why: str) -> None:
     answer = options.call(api.SILENCE, api.SilenceBody(pattern, for_, why))
     print_record(options, answer, (), name="pattern")
     until = answer["until"]
-    state = f"silent until {format_instant(until, options)}" if until else "no longer silent"
+    state = f"silent until {instant_in_words(until, options)}" if until else "no longer silent"
     print_message(options, f"{state}: {pattern}")
 
 

@@ -11,8 +11,9 @@ from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.monitoring.history.ended_runs import print_missing
 from peercron.cli.monitoring.history.since_option import instant_text, local_now, since_option
 from peercron.cli.options import Options, common, options_of
-from peercron.cli.output import Column, print_message, print_record, print_rows, print_table, short_name
+from peercron.cli.output import Column, in_zone, print_message, print_record, print_rows, print_table, short_name
 from peercron.cli.terminal.job_output import plain_reason
+from peercron.cli.terminal.time_zones import zone_of_host
 from peercron.errors import PeercronError
 from peercron.units import counted
 
@@ -76,7 +77,7 @@ def _shared_errors(options: Options, since: str) -> list[str]:
         return []
     lines = []
     for problem in found["problems"]:
-        if problem["job_count"] > 1 and problem["last_line"]:
+        if problem["job_count"] > 1 and problem["last_line"] and not problem.get("recovered"):
             names = [short_name(job["key"]) for job in problem["jobs"]]
             named = ", ".join(names) + ", …" * (len(names) < problem["job_count"])
             error = plain_reason(problem["last_line"])
@@ -96,15 +97,19 @@ def _summary(answer: Report, now: datetime) -> str:
     total = sum(counts.values())
     parts = ", ".join(f"{count} {outcome.replace('_', ' ')}" for outcome, count in counts.items() if count)
     runs, jobs = counted(total, "run"), counted(answer["jobs"], "job")
-    text = f"Since {local_text(answer['since'], now)}: {runs} of {jobs}" + f": {parts}" * bool(parts)
+    text = f"Since {local_text(answer['since'], now)} {zone_of_host().name}: {runs} of {jobs}" + f": {parts}" * bool(
+        parts
+    )
     return text + f"; {counted(running, 'still runs', 'still run')}" * bool(running) + "."
 
 
 def _why(row: ReportTrouble) -> str:
-    return f"{row['count']} times; the last: {row['why']}" if row["count"] > 1 else row["why"]
+    # The output of a job follows the reason of a failure, and must stay as it is.
+    why = row["why"] if row["what"] in ("failed", "flow", "flapping") else in_zone(row["why"])
+    return f"{row['count']} times; the last: {why}" if row["count"] > 1 else why
 
 
 def local_text(instant: str, now: datetime) -> str:
     """Format an instant as this host's local time. Includes the date only if it is 20 hours or more from `now`."""
-    at = datetime.fromisoformat(instant).astimezone()
+    at = zone_of_host().local(instant)
     return f"{at:%H:%M}" if abs(now - at) < timedelta(hours=20) else f"{at:%Y-%m-%d %H:%M}"

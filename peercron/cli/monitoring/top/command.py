@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 import click
 
 from peercron.cli.errors import OK
+from peercron.cli.monitoring.problems import fetch_problems
 from peercron.cli.options import Options, common, duration, options_of
 from peercron.cli.output import print_record, short_name, terminal_width, uses_colors
 from peercron.cli.route_paths import job_path, resource_path
@@ -33,10 +34,11 @@ if TYPE_CHECKING:
     from peercron.formats.api.jobs import Explanation
     from peercron.formats.api.members import MemberView
     from peercron.formats.api.overview import JobSummaries, JobSummary, Overview
+    from peercron.formats.api.problems import Problems
 
 PATH = "/v1/overview"
 JOBS = "/v1/overview/jobs"
-#: The live screen spends at most this fraction of its time fetching the job list, so a long list refreshes less often.
+#: The live screen spends at most this fraction of its time on jobs and problems, so long lists refresh less often.
 JOBS_SHARE = 0.1
 #: Only this many lines from the end of a run's output are shown.
 LOG_LINES = 2_000
@@ -63,7 +65,7 @@ WIDTH = 120
 @duration("--every", default="1s", help="How often the screen is updated.  [default: 1s]")
 @common()
 def top(once: bool, every: float) -> int:
-    """Show jobs, runs, queues and locks on a live screen.
+    """Show problems, jobs, runs, queues and locks on a live screen.
 
     The tab key switches between the list of jobs and the overview. The arrow keys select a job. The key ? shows the
     other keys. Press q or Ctrl-C to quit. The screen shows the cluster as one node sees it, and works without a leader.
@@ -76,7 +78,7 @@ def top(once: bool, every: float) -> int:
     elif not options.for_people:
         print_record(options, source.fetch(ROWS_ONCE)[1], ())
     elif once or not (sys.stdout.isatty() and uses_colors(options)):
-        _print_once(options, *source.fetch(ROWS_ONCE))
+        _print_once(options, *source.fetch(ROWS_ONCE), source.fetch_problems())
     else:
         _show_live(options, source, every)
     return OK
@@ -119,6 +121,10 @@ class OverviewSource:
             raise
         return answer["jobs"]
 
+    def fetch_problems(self) -> Problems | None:
+        """Return the problems from the node that has answered last, or None if it does not send them in time."""
+        return fetch_problems(self._connection(self.addresses[0]))
+
     def _fetch_from(self, address: str, rows: int) -> Overview:
         params = {"limit": rows, "consistency": "stale"}
         overview: Overview = self._connection(address).request("GET", PATH, params=params).json
@@ -136,7 +142,7 @@ class OverviewSource:
         self.addresses += [address for address in found if address not in self.addresses]
 
 
-def _print_once(options: Options, address: str, overview: Overview) -> None:
+def _print_once(options: Options, address: str, overview: Overview, problems: Problems | None) -> None:
     from rich.console import Console
 
     from peercron.cli.monitoring.top.screen import draw
@@ -144,7 +150,7 @@ def _print_once(options: Options, address: str, overview: Overview) -> None:
     colors = uses_colors(options)
     width = (terminal_width(options) or None) if sys.stdout.isatty() else int(os.environ.get("COLUMNS") or WIDTH)
     console = Console(width=width, force_terminal=colors or None, no_color=not colors, highlight=False)
-    console.print(draw(address, overview, rows=ROWS_ONCE, width=terminal_width(options)))
+    console.print(draw(address, overview, rows=ROWS_ONCE, width=terminal_width(options), problems=problems))
 
 
 class _Poller(Thread):
@@ -156,6 +162,7 @@ class _Poller(Thread):
         #: The result of the last successful fetch: the address of the node, and the overview that it sent.
         self.latest: tuple[str, Overview] | None = None
         self.jobs: list[JobSummary] = []
+        self.problems: Problems | None = None
         self._next_jobs_s = 0.0
         #: Why the last fetch failed, or "" if it succeeded.
         self.error = ""
@@ -169,6 +176,7 @@ class _Poller(Thread):
                 began_s = self._clock.monotonic()
                 if began_s >= self._next_jobs_s:
                     self.jobs = self._source.fetch_jobs()
+                    self.problems = self._source.fetch_problems() or self.problems
                     took_s = self._clock.monotonic() - began_s
                     self._next_jobs_s = began_s + took_s / JOBS_SHARE
             except PeercronError as error:
@@ -200,7 +208,8 @@ def _show_live(options: Options, source: OverviewSource, every_s: float) -> None
                 if keys or poller.updated.is_set():
                     poller.updated.clear()
                     view.jobs.rows = poller.jobs
-                    live.update(draw_view(poller.latest, view, poller.error, *console.size), refresh=True)
+                    screen = draw_view(poller.latest, view, poller.error, *console.size, problems=poller.problems)
+                    live.update(screen, refresh=True)
         finally:
             poller.stopping.set()
 

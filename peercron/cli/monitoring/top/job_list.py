@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from peercron.cli.monitoring.problems import why_text
 from peercron.cli.output import relative_time, short_name
-from peercron.cli.terminal.job_output import plain_reason
 from peercron.core.model.runs import RunState
 from peercron.units import parse_instant_ms
 
@@ -188,7 +188,7 @@ def cells_of(row: JobSummary, at_ms: int) -> tuple[str, str, str, str]:
         last = "–"
     else:
         ended = relative_time(parse_instant_ms(row["last"]["at"]) - at_ms)
-        reason = plain_reason(row["last"]["reason"])
+        reason = why_text(row["last"]["reason"], row.get("last_line", "") if is_failing(row) else "").removeprefix("–")
         is_fine = row["last"]["outcome"] == RunState.SUCCEEDED
         last = ended if is_fine else f"{row['last']['outcome'].replace('_', ' ')} {ended}: {reason}"
     return short_name(row["key"]), upcoming, signs, last

@@ -13,11 +13,12 @@ from rich.text import Text
 
 from peercron.cli.cluster.members import COLUMNS
 from peercron.cli.cluster.workers import GROUP_COLUMNS, counts_text
-from peercron.cli.monitoring.status import health_text
+from peercron.cli.monitoring import problems as problem_list
 from peercron.cli.monitoring.top.job_list import HELP, HINTS, LAST_HINTS, JobList, View, cells_of, is_failing
 from peercron.cli.output import Column, R, relative_time, short_duration, short_name, style_of
 from peercron.cli.terminal.lines import width_of, wrap
 from peercron.cli.terminal.tables import Line, lay_out
+from peercron.cli.terminal.time_zones import zone_of_host
 from peercron.system.text.control_characters import printable
 from peercron.system.text.credentials import shown_address
 from peercron.units import counted, parse_instant_ms
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from peercron.formats.api.locks import LockView
     from peercron.formats.api.members import MemberView
     from peercron.formats.api.overview import ComingSlot, JobSummary, LiveAttempt, Overview
+    from peercron.formats.api.problems import Problems
     from peercron.formats.api.queues import QueueView
     from peercron.formats.api.streams import EventView
 
@@ -38,21 +40,32 @@ HEAD_LINES = 4
 TABLE_LINES = 2
 #: Maximum number of groups of workers on the screen: those with the most lost workers, and then the largest.
 GROUPS_SHOWN = 4
+#: A printed screen has at most this many lines of problems.
+PROBLEM_LINES = 24
 #: Event fields that the column MORE omits, because other columns show them or they are of little interest.
 _HIDDEN_KEYS = ("id", "at", "kind", "what", "name", "run", "token", "reason_code")
 
 
-def draw_view(latest: tuple[str, Overview] | None, view: View, error: str, width: int, height: int) -> RenderableType:
+def draw_view(
+    latest: tuple[str, Overview] | None,
+    view: View,
+    error: str,
+    width: int,
+    height: int,
+    problems: Problems | None = None,
+) -> RenderableType:
     """Draw the live screen. The arguments are as for `draw_to_fit`."""
     if view.shows_keys:
         keys = [_line(line) for key, what in HELP for line in wrap(f"{key:<9}  {what}", width, 11)]
         return Group(_line("keys", "bold"), Text(), *keys, Text(), _line("press any key to go back", "dim"))
     if view.shows_jobs:
-        return draw_jobs(latest, view.jobs, error, width, height)
-    return draw_to_fit(latest, error, width, height)
+        return draw_jobs(latest, view.jobs, error, width, height, problems)
+    return draw_to_fit(latest, error, width, height, problems)
 
 
-def draw_to_fit(latest: tuple[str, Overview] | None, error: str, width: int, height: int) -> RenderableType:
+def draw_to_fit(
+    latest: tuple[str, Overview] | None, error: str, width: int, height: int, problems: Problems | None = None
+) -> RenderableType:
     """Draw the screen for a terminal of this size.
 
     Args:
@@ -60,6 +73,7 @@ def draw_to_fit(latest: tuple[str, Overview] | None, error: str, width: int, hei
         error: why the overview is outdated, or "" if it is current.
         width: width of the terminal, in characters.
         height: height of the terminal, in lines.
+        problems: the list of problems, if the node has sent one.
     """
     warning = _line(f"no new data: {error}; retrying", "bold red") if error else None
     if latest is None:
@@ -68,23 +82,32 @@ def draw_to_fit(latest: tuple[str, Overview] | None, error: str, width: int, hei
     members = len(overview["status"]["members"])
     blocks = 3 if width >= WIDE else 5
     room = height - HEAD_LINES - (TABLE_LINES + members) - bool(error) - blocks * TABLE_LINES
+    # The problems get up to half of the room that the other tables can spare.
+    listed = _problems(problems, width, max(0, room - blocks) // 2)
+    room -= len(listed)
     groups = GROUPS_SHOWN
     if workers := overview["status"].get("workers"):
         # A low terminal gives up groups of workers first. The line with their counts stays.
         groups = max(0, min(len(workers["groups"]), GROUPS_SHOWN, room - blocks - TABLE_LINES - 1))
         room -= TABLE_LINES + bool(groups) + groups
-    screen = draw(address, overview, rows=max(1, room // blocks), width=width, is_live=True, groups_max=groups)
+    rows = max(1, room // blocks)
+    screen = draw(address, overview, rows=rows, width=width, groups_max=groups, problems=problems, live_lines=listed)
     return Group(warning, screen) if warning is not None else screen
 
 
 def draw_jobs(
-    latest: tuple[str, Overview] | None, jobs: JobList, error: str, width: int, height: int
+    latest: tuple[str, Overview] | None,
+    jobs: JobList,
+    error: str,
+    width: int,
+    height: int,
+    problems: Problems | None = None,
 ) -> RenderableType:
     """Draw the list of jobs, or the text that is shown instead of the list, for a terminal of this size."""
     if latest is None:
         return draw_to_fit(latest, error, width, height)
     address, overview = latest
-    head: list[RenderableType] = _head(address, overview, width)[:1]
+    head: list[RenderableType] = _head(address, overview, width, problems)[:1]
     head += [_line(f"no new data: {error}; retrying", "bold red")] if error else []
     room = max(1, height - len(head) - 3)
     if jobs.text:
@@ -149,13 +172,16 @@ def draw(
     *,
     rows: int,
     width: int = 0,
-    is_live: bool = False,
     groups_max: int = GROUPS_SHOWN,
+    problems: Problems | None = None,
+    live_lines: Sequence[Text] | None = None,
 ) -> RenderableType:
     """Draw the header, and tables of at most `rows` rows. `width` is that of the terminal, or 0 if there is none.
 
-    On a live screen, `rows` counts lines, and the tables are drawn side by side if `width` >= WIDE.
+    A live screen has `live_lines`, the lines of the problems that fit it. There `rows` counts lines, and the tables
+    are drawn side by side if `width` >= WIDE.
     """
+    is_live = live_lines is not None
     is_wide = is_live and width >= WIDE
     left, right = (width * 3 // 5 - 2, width * 2 // 5 - 2) if is_wide else (width, width)
 
@@ -172,7 +198,9 @@ def draw(
     ]
     if is_wide:
         tables = [_side_by_side(tables[0], tables[1]), _side_by_side(tables[2], tables[3]), tables[4]]
-    parts: list[RenderableType] = [*_head(address, overview, width), _members(overview["status"]["members"], width)]
+    parts = _head(address, overview, width, problems)
+    parts += _problems(problems, width, PROBLEM_LINES) if live_lines is None else live_lines
+    parts.append(_members(overview["status"]["members"], width))
     if workers := overview["status"].get("workers"):
         groups = sorted(workers["groups"], key=lambda group: (-group["lost"], -group["total"]))
         counts_line = f"workers  {counts_text(workers['counts'])}, in {counted(workers['group_count'], 'group')}"
@@ -183,23 +211,41 @@ def draw(
     return Group(*parts)
 
 
-def _head(address: str, overview: Overview, width: int) -> list[RenderableType]:
+def _problems(problems: Problems | None, width: int, lines_max: int) -> list[Text]:
+    """Draw the most urgent problems in at most `lines_max` lines, with the error line and the repair of each."""
+    lines, shown = list[Text](), 0
+    for row in problem_list.problem_rows(problems):
+        head = f"{row['kind'].replace('_', ' ')} {short_name(row['subject'])}: "
+        why = _line(Text.assemble((printable(head), "bold red"), printable(row["why"])))
+        more = [why if width else Text.assemble(why)]
+        command = printable(f"  → {row['command']}") if row["command"] else ""
+        more += [Text(part) for part in (wrap(command, width, 4) if width else [command]) if part]
+        if len(lines) + len(more) + 2 > lines_max:
+            break
+        lines, shown = lines + more, shown + 1
+    left_out = problem_list.left_out_text(problems, shown).removeprefix("and " * (not shown))
+    lines += [_line(left_out.replace("more ", "") if not shown else left_out, "yellow")] if left_out else []
+    return [*lines, Text()] if 0 < len(lines) < lines_max else []
+
+
+def _head(address: str, overview: Overview, width: int, problems: Problems | None) -> list[RenderableType]:
     status = overview["status"]
-    health = health_text(status) if status.get("healthy") or status["leader"] else "no leader"
+    health = problem_list.verdict_text(status, problems)
     leader, term = f"   leader {status['leader'] or '–'}", f"   term {status.get('term', '–')}"
     quorum = f"   quorum {status.get('quorum', '–')} of {status.get('voters', '–')}"
     survives = f"   survives {status.get('survives', '–')}"
     paused = "   paused" if status.get("paused") else ""
     for details in (leader + term + quorum + survives, leader + quorum + survives, leader + survives, leader, ""):
         summary = Text.assemble(
-            (f"{status['cluster']}  ", "bold"), (health, style_of(health)), details, (paused, "yellow")
+            (f"{status['cluster']}  ", "bold"), (health, style_of(health) or "yellow"), details, (paused, "yellow")
         )
         if not width or summary.cell_len <= width:
             break
-    seen = f"as seen by {shown_address(address)} at {overview['at']}"
+    zone = zone_of_host()
+    seen = f"as seen by {shown_address(address)} at {zone.phrase(overview['at'])}"
     if width and width_of(seen) > width:
-        seen = f"as seen by {shown_address(address)} at {overview['at'][11:19]}Z"
-    notes = [f"note: {printable(each)}" for each in status.get("notes", ())]
+        seen = f"as seen by {shown_address(address)} at {zone.local(overview['at']):%H:%M:%S} {zone.name}"
+    notes = [f"note: {printable(zone.sentences(each))}" for each in status.get("notes", ())]
     lines = [line for note in notes for line in wrap(note, width)] if width else notes
     return [summary, Text(seen, style="dim"), *(_line(line, "yellow") for line in lines), Text()]
 
@@ -298,7 +344,7 @@ def _details(row: EventView) -> str:
 
 
 _EVENTS: Sequence[Column[EventView]] = (
-    Column("AT", lambda row: (row["at"] or "–")[11:19]),
+    Column("AT", lambda row: f"{zone_of_host().local(row['at']):%H:%M:%S}" if row["at"] else "–"),
     Column("KIND", lambda row: row["kind"]),
     Column("WHAT", lambda row: row["what"]),
     Column("NAME", lambda row: short_name(row["name"])),

@@ -81,10 +81,10 @@ def test_last_evening_began_before_the_clocks_changed_in_the_night() -> None:
 
 
 def test_a_report_names_the_jobs_that_fail_with_the_same_error(shell: Shell) -> None:
-    for name, line in (("a", "no login"), ("b", "disk full"), ("c", "no login")):
+    for name, line in (("a", "error: no login"), ("b", "disk full"), ("c", "error: no login")):
         shell.ok("job", "add", name, "--shell", "true")
         run_id = shell.json("job", "run", name)["id"]
         shell.node_does(shell.node.finish_attempt(run_id, line, 1))
     shared = [line for line in shell("report", *SINCE).output.splitlines() if "same error" in line]
-    assert shared == ["2 jobs (a, c) fail with the same error: no login"]
+    assert shared == ["2 jobs (a, c) fail with the same error: error: no login"]
     assert "exit code 1: disk full" in shell("alert", "list").stdout

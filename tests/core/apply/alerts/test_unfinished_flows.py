@@ -13,7 +13,7 @@ from peercron.core.queries.history_rows import row_of_entry
 from peercron.core.queries.runs import entries_of
 from peercron.core.queries.unfinished_flows import cause_of
 from peercron.node.history.unfinished_slots import Unfinished
-from peercron.views.unfinished_flows import unfinished_lines
+from peercron.views.problems.unfinished_flows import unfinished_problems
 from tests.core.apply.alerts.watched_cluster import SUCCEEDED, WatchedCluster
 from tests.core.builders import HOUR, NOW, job
 
@@ -83,8 +83,8 @@ def test_events_that_share_one_waiting_run_are_no_problem(overlap, problems) -> 
         (entry,) = [each for each in entries_of(shop.state, uid) if each.outcome is RunState.SKIPPED][-1:]
         row = row_of_entry(shop.state, uid, f"default/{name}", entry, "")
         found = Unfinished(row, cause_of(entry.reason), 1, by_hand=False, recovered=False)
-        lines = [line for line in unfinished_lines(shop.state, [found], ()) if line is not None]
-        assert [line.is_wrong for line in lines] == [bool(problems)], "`report` agrees with the problems"
+        listed = filter(None, unfinished_problems(shop.state, [found], ()))
+        assert [each.is_open for each in listed] == [bool(problems)], "the list agrees with the alerts"
 
 
 @pytest.mark.parametrize(("is_new", "problems"), [(True, []), (False, ["unfinished invoice"])])

@@ -20,10 +20,10 @@ from peercron.core.queries import joins as join_queries
 from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.queries.packed_flows import flows_of
 from peercron.core.reasons import words
-from peercron.views.doctor.alerts import of_problems
 from peercron.views.explain import explain
 from tests.core.apply.flows.nightly_cluster import DAY, MINUTE, MONDAY, NightlyCluster, scheduled, step
 from tests.core.builders import HOUR, info, job, only_run
+from tests.views.listed_problems import findings
 
 ORDERS, RATES = scheduled("orders", "0 2 * * *"), scheduled("rates", "30 1 * * *")
 INVOICE, MAIL = step("invoice", "orders rates"), step("mail", "invoice")
@@ -109,7 +109,7 @@ def test_a_night_without_a_partner_is_a_problem_that_the_named_command_repairs(s
     assert cluster.state.problems == {}, "the backfill of rates may still come"
     cluster.run_until(cluster.now_ms + PARTNER_WAIT_MS)
     assert reasons(cluster) == ["rates has no run for this night: its slot is 2026-10-19 01:30:00 UTC"]
-    (finding,) = of_problems(cluster.state, cluster.state.problems.values(), "a", cluster.now_ms)
+    (finding,) = findings(cluster.state, cluster.now_ms)
     assert (finding.check, finding.advice) == ("flow_unfinished", command)
     assert cluster.lines() == [("unfinished", "invoice", True)]
     cluster.repair()

@@ -13,7 +13,7 @@ from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.queries.joins import results_of_night
 from peercron.core.queries.packed_flows import find_flow
-from peercron.views.flow_repairs import repair_of_slot
+from peercron.views.problems.run_repairs import repair_of_step
 from tests.core.apply.alerts.watched_cluster import FAILED, MINUTE, SUCCEEDED, WatchedCluster
 from tests.core.builders import NOW, done, finished, job
 
@@ -52,7 +52,7 @@ def test_later_steps_stay_a_problem_and_a_retry_runs_only_them(name) -> None:
     alone(shop, name, failed, result='{"rows":"7"}')
     assert (shop.open(), shop.state.runs) == (["unfinished job"], {})
     assert "job is well" not in shop.send().title
-    assert repair_of_slot(shop.state, "default/load", NOW + MINUTE) == f"peercron flow retry {flow_id}"
+    assert repair_of_step(shop.state, "default/load", NOW + MINUTE).command == f"peercron flow retry {flow_id}"
     shop.do(RetryFlow(flow_id))
     assert shop.running(name) == []
     assert find_flow(shop.state, flow_id).steps[f"default/{name}"].result == '{"rows":"7"}'
@@ -106,7 +106,7 @@ def test_a_join_stays_a_problem_and_its_retry_gets_the_new_result() -> None:
     shop.slot()
     alone(shop, "rates", shop.end(FAILED, "rates"), result='{"usd":"2"}')
     assert (shop.open(), shop.state.runs) == (["unfinished invoice"], {})
-    run_id = repair_of_slot(shop.state, "default/invoice", NOW + MINUTE).removeprefix("peercron run retry ")
+    run_id = repair_of_step(shop.state, "default/invoice", NOW + MINUTE).run
     shop.do(RunJob("default/invoice", again=run_id))
     assert results_of_night(shop.state, job(shop.state, "invoice").uid, NOW + MINUTE) == {
         "default/rates": '{"usd":"2"}'

@@ -39,6 +39,8 @@ from peercron.node.cooperative_iteration import list_cooperatively
 from peercron.node.history_queries import find_old_run
 from peercron.views import json_rows
 from peercron.views.history import run_of_row
+from peercron.views.problems.advice import repair_of_ended_run
+from peercron.views.problems.repairs import repair_view
 from peercron.views.shard_summaries import shard_rows
 
 #: A run, preceded by its pagination cursor. The list of one job's runs has no pages, so its cursors are None.
@@ -106,6 +108,8 @@ async def get_run(request: web.Request, _: NoQuery) -> api.RunView:
     node, run_id = node_of(request), request.match_info["id"]
     known = json_rows.find_run_view(node.state, run_id)
     if known is not None:
+        if (repair := repair_of_ended_run(node.state, run_id)) is not None:
+            known["repair"] = repair_view(repair)
         return known
     old = await find_old_run(node, run_id)
     if old is None:

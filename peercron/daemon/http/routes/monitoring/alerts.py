@@ -15,12 +15,14 @@ from peercron.alerts.message import example
 from peercron.alerts.senders import send
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import DeleteChannel, RouteAlerts, SetChannel, SilenceAlerts
-from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, Problem, ProblemKind
+from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, ProblemKind
+from peercron.core.model.alerts import Problem as Alert
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import similar_zone, zone_named
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import BACKGROUND, CLOCK, node_of
+from peercron.daemon.http.polled_results import current_problems
 from peercron.daemon.http.preconditions import expected_existence
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.response import encoded_list
@@ -28,9 +30,12 @@ from peercron.formats.api import alerts as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
 from peercron.formats.jobspec.references import parse_reference, render_reference
+from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively
 from peercron.system.text.credentials import shown_address
-from peercron.views.error_lines import error_line_by_id
 from peercron.views.json_rows import instant
+from peercron.views.problems.advice import advice_for
+from peercron.views.problems.problem import Problem, error_of
+from peercron.views.problems.repairs import repair_view
 
 #: Kinds of channels whose address is a secret. The address must stay in a file on the nodes.
 SECRET_KINDS: Final = frozenset({ChannelKind.SLACK, ChannelKind.TEAMS, ChannelKind.DISCORD})
@@ -45,7 +50,15 @@ _URL: Final = re.compile(r"https?://[^/\s]+\S*$", re.IGNORECASE)
 @serves(api.LIST_ALERTS)
 async def list_alerts(request: web.Request, _: NoQuery) -> api.AlertList:
     """List the open problems, the oldest first, and the silences."""
-    state, now_ms = await fresh_state(request), request.app[CLOCK].wall_ms()
+    await fresh_state(request)
+    found = await current_problems(request)
+    by_alert = {
+        (each.kind, each.subject): each
+        async for each in iterate_cooperatively(found.problems)
+        if each.alert is not None
+    }
+    others = await filter_cooperatively(lambda each: each.alert is None and each.is_shown, found.problems)
+    state, now_ms = node_of(request).state, request.app[CLOCK].wall_ms()
     rows = sorted(state.problems.values(), key=lambda problem: problem.since_ms)
     untold = {
         (name, notice.problem.kind, notice.problem.subject)
@@ -59,7 +72,10 @@ async def list_alerts(request: web.Request, _: NoQuery) -> api.AlertList:
         if silence.until_ms > now_ms
     ]
     return {
-        "alerts": await encoded_list(_problem_view(state, row, untold) for row in rows),
+        "alerts": await encoded_list(
+            _alert_view(state, row, by_alert.get((row.kind, row.subject)), untold, found.since_ms) for row in rows
+        ),
+        "without_alert": await encoded_list(_problem_view(state, each, found.since_ms) for each in others),
         "cluster": list(state.cluster_alerts),
         "silences": silences,
         "outage_told": bool(request.app[BACKGROUND].outage_alerts.told),
@@ -167,20 +183,49 @@ def _flaw_of_target(kind: ChannelKind, target: str) -> str:
     return ""
 
 
-def _problem_view(state: ClusterState, problem: Problem, untold: Container[tuple[str, ProblemKind, str]]) -> api.Alert:
-    waiting = [name for name in problem.told if (name, problem.kind, problem.subject) in untold]
-    return {
-        "problem": problem.kind.value,
+def _alert_view(
+    state: ClusterState,
+    alert: Alert,
+    found: Problem | None,
+    untold: Container[tuple[str, ProblemKind, str]],
+    since_ms: int,
+) -> api.Alert:
+    """Return an alert as JSON. `found`: its entry in the list of problems; None: its cause has just ended."""
+    waiting = [name for name in alert.told if (name, alert.kind, alert.subject) in untold]
+    view: api.Alert = {
+        "problem": alert.kind.value,
+        "subject": alert.subject,
+        "since": instant(alert.since_ms),
+        "last": instant(alert.last_ms),
+        "count": alert.count,
+        "run": alert.run_id,
+        "reason": words(alert.reason),
+        "last_line": error_of(state, found).text if found is not None else "",
+        "told": [name for name in alert.told if name not in waiting and name not in alert.rejected_by],
+        "waiting": waiting,
+    }
+    if found is not None and (repair := advice_for(state, found, since_ms).repair) is not None:
+        view["repair"] = repair_view(repair)
+    if found is not None and found.covered_by is not None:
+        view["covered_by"] = found.covered_by.subject
+    return view
+
+
+def _problem_view(state: ClusterState, problem: Problem, since_ms: int) -> api.ProblemWithoutAlert:
+    view: api.ProblemWithoutAlert = {
+        "problem": problem.kind,
         "subject": problem.subject,
         "since": instant(problem.since_ms),
         "last": instant(problem.last_ms),
-        "count": problem.count,
+        "count": problem.times,
         "run": problem.run_id,
-        "reason": words(problem.reason),
-        "last_line": error_line_by_id(state, problem.run_id).text,
-        "told": [name for name in problem.told if name not in waiting and name not in problem.rejected_by],
-        "waiting": waiting,
+        "reason": problem.with_notes(problem.reason),
+        "last_line": error_of(state, problem).text,
+        "recovered": not problem.is_open,
     }
+    if (repair := advice_for(state, problem, since_ms).repair) is not None:
+        view["repair"] = repair_view(repair)
+    return view
 
 
 def _channel_view(state: ClusterState, name: str) -> api.ChannelView:

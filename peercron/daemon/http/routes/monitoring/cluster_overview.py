@@ -16,7 +16,7 @@ from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms, start_ms
 from peercron.daemon.http.interfaces import CLOCK, node_of
-from peercron.daemon.http.polled_results import polled_response, reused, slow_run_ids
+from peercron.daemon.http.polled_results import current_problems, polled_response, reused, slow_run_ids
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.routes.coordination.locks import lock_view
 from peercron.daemon.http.routes.coordination.queues import queue_view
@@ -24,7 +24,7 @@ from peercron.daemon.http.routes.monitoring.events import event_view
 from peercron.daemon.http.routes.monitoring.status import status_with_workers
 from peercron.daemon.overview.activity import activity_since, fitting_step_ms
 from peercron.daemon.overview.navigation import navigation_of
-from peercron.daemon.overview.problem_list import problems_since
+from peercron.daemon.overview.problem_views import problems_view
 from peercron.formats.api import overview as api
 from peercron.formats.api import problems as problems_api
 from peercron.formats.api.endpoint import NoQuery
@@ -83,21 +83,29 @@ async def overview(request: web.Request, query: api.OverviewQuery) -> api.Overvi
 @serves_response(api.NAVIGATION)
 async def navigation(request: web.Request, _: NoQuery) -> web.Response:
     """Count the open problems, and the jobs of each namespace. The response is small, so that a page can poll it."""
-    state, slow = await fresh_state(request), await slow_run_ids(request)
-    return polled_response(request, await reused(request, lambda: navigation_of(state, slow, now_ms(request))))
+    await fresh_state(request)
+
+    async def compute() -> api.Navigation:
+        found = await current_problems(request)
+        return await navigation_of(node_of(request), found, await slow_run_ids(request), now_ms(request))
+
+    return polled_response(request, await reused(request, compute))
 
 
 @serves_response(problems_api.LIST)
 async def list_problems(request: web.Request, query: problems_api.ProblemsQuery) -> web.Response:
-    """List what needs attention, grouped by cause, and what has ended by itself since an instant.
+    """List what needs attention, grouped by cause and with its repair, and what has ended since an instant.
 
     Jobs share a problem if their runs failed with the same error line, or if they missed slots for the same reason. An
     equal exit code is not enough. A flow that has stopped is one problem. ?id= returns one problem with more jobs.
     """
     await fresh_state(request)
-    node, slow, since_ms = node_of(request), await slow_run_ids(request), start_ms(request, query.since)
-    found = await reused(request, lambda: problems_since(node, slow, since_ms, now_ms(request), query))
-    return polled_response(request, found)
+
+    async def compute() -> problems_api.Problems:
+        found = await current_problems(request, start_ms(request, query.since))
+        return await problems_view(node_of(request), found, now_ms(request), query)
+
+    return polled_response(request, await reused(request, compute))
 
 
 @serves_response(problems_api.ACTIVITY)

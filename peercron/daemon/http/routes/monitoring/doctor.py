@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import chain
 from typing import Final
 
@@ -16,15 +17,17 @@ from peercron.daemon.doctor.certificates import certificate_findings
 from peercron.daemon.doctor.node import node_findings
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, CLOCK, node_of
+from peercron.daemon.http.polled_results import current_problems
+from peercron.daemon.overview.problem_list import ProblemList, verdict_for
 from peercron.formats.api import cluster as api
-from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively
+from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.port import NodePort
-from peercron.views.doctor.alerts import of_channels, of_missing_channels, of_problems
+from peercron.views.doctor.alerts import of_channels, of_missing_channels
 from peercron.views.doctor.calendars import calendar_trouble
 from peercron.views.doctor.finding import Finding, Severity
-from peercron.views.doctor.flows import of_flows
 from peercron.views.doctor.jobs import of_full_nodes, of_job, of_waiting
 from peercron.views.doctor.members import of_cluster, of_members
+from peercron.views.doctor.problems import check_of, finding_of
 from peercron.views.doctor.queues_and_locks import of_lock, of_queues
 from peercron.views.doctor.stalled_runs import of_stalled_run
 from peercron.views.doctor.workers import of_group
@@ -33,6 +36,10 @@ from peercron.views.doctor.workers import of_group
 FINDINGS_PER_CHECK: Final = 20
 #: If a waiting run could start, the leader gets this long to start it before the run is reported.
 SECOND_LOOK_S: Final = 1.0
+#: A check of the doctor's own -> the check of the problem about which it knows more.
+_DESCRIBES: Final = dict.fromkeys(("run_waits", "slots_unstarted"), "run_waits") | dict.fromkeys(
+    ("member_unreachable", "member_dead"), "member_unreachable"
+)
 
 
 @serves(api.DOCTOR)
@@ -44,20 +51,23 @@ async def doctor(request: web.Request, query: api.DoctorQuery) -> api.Diagnosis:
     counts: Counter[str] = Counter()
     whole_cluster = query.scope == "all"
     stalled = await _stalled_runs(node, now_ms) if whole_cluster else ()
+    found = await current_problems(request) if whole_cluster else ProblemList([], now_ms)
+    listed = await _listed_findings(node, found, counts, now_ms)
     async for finding in iterate_cooperatively(
         chain(stalled, _all_findings(node, now_ms, whole_cluster=whole_cluster))
     ):
-        if finding is not None:
+        if finding is not None and not _merge(listed, finding):
             counts[finding.check] += 1
             if counts[finding.check] <= FINDINGS_PER_CHECK:
                 findings.append(finding)
+    findings += listed
     findings += [
         _rest(findings, check, count - FINDINGS_PER_CHECK)
         for check, count in counts.items()
         if count > FINDINGS_PER_CHECK
     ]
     worst_first = sorted(findings, key=lambda finding: list(Severity).index(finding.severity))
-    return {
+    diagnosis: api.Diagnosis = {
         "node": node.name,
         "leader": node.leader(),
         "term": node.term,
@@ -65,6 +75,31 @@ async def doctor(request: web.Request, query: api.DoctorQuery) -> api.Diagnosis:
         "tzdata": TZDATA_VERSION,
         "findings": [finding.view for finding in worst_first],
     }
+    if whole_cluster:
+        diagnosis["verdict"] = await verdict_for(node, found)
+    return diagnosis
+
+
+async def _listed_findings(node: NodePort, found: ProblemList, counts: Counter[str], now_ms: int) -> list[Finding]:
+    """Return the findings of the first problems of each check, and count all of them in `counts`."""
+    listed = []
+    async for problem in iterate_cooperatively(found.problems):
+        if check := check_of(problem, node.name):
+            counts[check] += 1
+            if counts[check] <= FINDINGS_PER_CHECK:
+                listed.append(finding_of(node.state, problem, found.since_ms, now_ms))
+    return listed
+
+
+def _merge(listed: list[Finding], finding: Finding) -> bool:
+    """If a finding describes a listed problem, put its words there, and return True. The problem keeps its repair."""
+    if check := _DESCRIBES.get(finding.check):
+        for place, known in enumerate(listed):
+            if (known.check, known.where) == (check, finding.where):
+                severity = min(finding.severity, known.severity, key=list(Severity).index)
+                listed[place] = replace(known, severity=severity, check=finding.check, what=finding.what)
+                return True
+    return False
 
 
 async def _stalled_runs(node: NodePort, now_ms: int) -> Iterator[Finding | None]:
@@ -91,15 +126,12 @@ def _all_findings(node: NodePort, now_ms: int, *, whole_cluster: bool) -> Iterat
         yield None
     for uid in tuple(state.jobs):
         if (job := state.jobs.get(uid)) is not None:
-            yield from [*of_job(state, job, now_ms), *of_flows(state, job, now_ms)]
+            yield from list(of_job(state, job, now_ms))
             yield None if job.paused else calendar_trouble(state, job, now_ms)
         yield None
     yield from of_waiting(state, now_ms)
     yield from of_full_nodes(state, now_ms)
     yield from of_queues(state, now_ms)
-    for problems in in_parts(state.problems.values()):
-        yield from list(of_problems(state, problems, node.name, now_ms))
-        yield None
     yield from of_channels(state, now_ms)
     yield from of_missing_channels(state)
     for key in tuple(state.locks):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from peercron.core.commands.members import ExpireSession, OpenSession
-from peercron.daemon.overview import problem_list
+from peercron.daemon.overview import problem_views
 from peercron.errors import Refused
 from peercron.views.json_rows import instant
 from tests.core.builders import info
@@ -33,10 +33,12 @@ def groups(found) -> dict[str, str]:
 
 async def test_failures_are_grouped_by_their_error_line_and_never_by_exit_code(site: Site) -> None:
     traces = {"f": "NoRoute\n\t... 23 more", "g": "NoDisk\n\t... 23 more"}
-    runs = await fail(site, a="1\nno login", b="2\n\x1b[31mno login\x1b[0m\n", c="disk full", d="", e="", **traces)
-    runs["a"] = await end_run(site, "ops/a", "no login")
+    runs = await fail(
+        site, a="1\nfatal: no login", b="2\n\x1b[31mfatal: no login\x1b[0m\n", c="disk full", d="", e="", **traces
+    )
+    runs["a"] = await end_run(site, "ops/a", "fatal: no login")
     found = await problems(site)
-    assert groups(found) == {"ab": "no login", "c": "disk full", "d": "", "e": "", "f": "NoRoute", "g": "NoDisk"}
+    assert groups(found) == {"ab": "fatal: no login", "c": "disk full", "d": "", "e": "", "f": "NoRoute", "g": "NoDisk"}
     (shared,) = [each for each in found["problems"] if each["job_count"] == 2]
     assert [(job["run"], job["count"], len(job["slots"])) for job in shared["jobs"]] == [
         (runs["a"], 2, 2),
@@ -44,6 +46,11 @@ async def test_failures_are_grouped_by_their_error_line_and_never_by_exit_code(s
     ]
     assert (found["total"], found["counts"]["failed"]) == (6, 8)
     assert (await site.get("/v1/alerts")).json["alerts"][2]["last_line"] == "disk full"
+
+
+async def test_equal_last_lines_that_are_no_errors_are_not_merged(site: Site) -> None:
+    await fail(site, a="cleaning up", b="cleaning up")
+    assert groups(await problems(site)) == {"a": "cleaning up", "b": "cleaning up"}
 
 
 async def test_a_failure_before_the_period_keeps_its_error_line_also_in_the_report(site: Site) -> None:
@@ -67,7 +74,7 @@ async def test_a_stopped_flow_is_one_problem_with_its_step(site: Site) -> None:
 
 
 async def test_silenced_problems_come_last_and_are_counted_apart(site: Site) -> None:
-    await fail(site, a="same", b="same")
+    await fail(site, a="fatal: no login", b="fatal: no login")
     await site.ask("POST", "/v1/alerts:silence", {"pattern": "*/a", "duration": "1h"})
     found = await problems(site)
     assert (list(groups(found)), found["total"], found["silenced"]) == (["b", "a"], 1, 1)
@@ -75,8 +82,8 @@ async def test_silenced_problems_come_last_and_are_counted_apart(site: Site) -> 
 
 
 async def test_the_list_is_bounded_and_says_what_it_leaves_out(site: Site, monkeypatch) -> None:
-    monkeypatch.setattr(problem_list, "JOBS_NAMED", 2)
-    await fail(site, a="same", b="same", c="same", d="unlike")
+    monkeypatch.setattr(problem_views, "JOBS_NAMED", 2)
+    await fail(site, a="fatal: no login", b="fatal: no login", c="fatal: no login", d="unlike")
     found = await problems(site, "?limit=1")
     (first,) = found["problems"]
     assert (list(groups(found)), first["job_count"], found["more"]) == (["ab"], 3, 1)
@@ -170,4 +177,10 @@ async def test_a_problem_names_an_edit_between_the_last_success_and_the_first_fa
         await end_run(site, f"ops/{name}", name)
     changes = {each["subject"]: each.get("change") for each in (await problems(site))["problems"]}
     edit = {"job": "ops/a", "at": instant(NOW_MS + 2 * MINUTE), "by": "", "revision_number": 3}
-    assert changes == {"ops/a": edit, "ops/b": None}
+    repair = {
+        "kind": "restore_revision",
+        "command": "peercron job rollback ops/a 2",
+        "job": "ops/a",
+        "revision_number": 2,
+    }
+    assert changes == {"ops/a": edit | {"repair": repair}, "ops/b": None}

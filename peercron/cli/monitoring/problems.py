@@ -1,0 +1,97 @@
+"""The list of problems and its verdict, as `status` and `top` show them."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final, TypedDict
+
+from peercron.cli.output import Column, in_zone, short_name
+from peercron.cli.terminal.job_output import plain_reason
+from peercron.errors import PeercronError
+from peercron.units import counted
+
+if TYPE_CHECKING:
+    from peercron.client import Connection
+    from peercron.formats.api.cluster import Status
+    from peercron.formats.api.problems import ProblemGroup, Problems
+
+VERDICTS: Final = {"attention": "needs attention", "no_leader": "no leader"}
+#: The notes with which a node ends the reason of a problem.
+_NOTES: Final = re.compile(r"(; a later slot succeeded)?(; runs again now)?\Z")
+
+
+class ProblemRow(TypedDict):
+    """One problem of one job, node, queue or group."""
+
+    kind: str
+    subject: str
+    why: str
+    command: str
+
+
+COLUMNS: Final[tuple[Column[ProblemRow], ...]] = (
+    Column("PROBLEM", lambda row: row["kind"].replace("_", " ")),
+    Column("OF", lambda row: short_name(row["subject"])),
+    Column("WHY", lambda row: row["why"], below=True),
+    Column("TO REPAIR IT", lambda row: row["command"] or "–", below=True),
+)
+
+
+def fetch_problems(connection: Connection) -> Problems | None:
+    """Return the problems as the answering node sees them. None: it cannot tell, as in release 0.3.0."""
+    try:
+        problems: Problems = connection.request("GET", "/v1/problems", params={"consistency": "stale"}).json
+    except PeercronError:
+        return None
+    return problems
+
+
+def verdict_text(cluster: Status, problems: Problems | None) -> str:
+    """Return the verdict in words. If the node sends none, its members and workers decide."""
+    if cluster["leader"] is None:
+        return VERDICTS["no_leader"]
+    if not cluster.get("healthy"):
+        return "degraded"
+    if problems is not None and "verdict" in problems:
+        return VERDICTS.get(problems["verdict"], problems["verdict"])
+    return "degraded" if "workers" in cluster and cluster["workers"]["counts"]["lost"] else "healthy"
+
+
+def why_text(reason: str, error_line: str) -> str:
+    """Return a reason with the error line, before the notes that follow the reason."""
+    first = _NOTES.sub("", reason)
+    return plain_reason(": ".join(filter(None, [in_zone(first), error_line])) + reason[len(first) :]) or "–"
+
+
+def problem_rows(problems: Problems | None) -> list[ProblemRow]:
+    """Return a row for each job that a problem names, or for its subject. The most urgent come first."""
+    return [row for group in (problems["problems"] if problems is not None else ()) for row in _rows_of(group)]
+
+
+def _rows_of(group: ProblemGroup) -> list[ProblemRow]:
+    kind, line = group["kind"], group["last_line"]
+    first = ProblemRow(
+        kind=kind, subject=group["subject"], why=why_text(group["reason"], line), command=group["command"]
+    )
+    others = group["jobs"][1:] if kind != "disconnected" else []
+    return [
+        first,
+        *(
+            ProblemRow(
+                kind=kind,
+                subject=job["key"],
+                why=why_text(job["reason"], line),
+                command=repair["command"] if (repair := job.get("repair")) else "",
+            )
+            for job in others
+        ),
+    ]
+
+
+def left_out_text(problems: Problems | None, shown: int) -> str:
+    """Return a line about the problems after the first `shown` rows, or "" if there are none."""
+    if problems is None:
+        return ""
+    sizes = [1 if group["kind"] == "disconnected" else max(1, group["job_count"]) for group in problems["problems"]]
+    left = sum(sizes) + problems["more"] - shown
+    return f"and {'at least ' * bool(problems['more'])}{counted(left, 'more problem')}: peercron report" * (left > 0)

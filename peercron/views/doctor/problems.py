@@ -1,0 +1,100 @@
+"""The list of problems as findings of the doctor."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.runs import RunState
+from peercron.core.names import short_name
+from peercron.core.queries.runs import find_entry
+from peercron.core.queries.stalled_jobs import is_by_calendar
+from peercron.units import span
+from peercron.views.doctor.finding import Finding, Severity
+from peercron.views.problems.advice import advice_for
+from peercron.views.problems.problem import DISCONNECTED, WAITING, Problem, error_of
+from peercron.views.problems.repairs import ConfirmDown, Repair
+
+#: Kind of problem -> its `Finding.check`, and the word before its subject in `Finding.where`.
+CHECKS: Final[dict[str, tuple[str, str]]] = {
+    ProblemKind.FAILED: ("job_fails", "job"),
+    ProblemKind.MISSED: ("slots_missed", "job"),
+    ProblemKind.FLOW: ("flow_failed", "job"),
+    ProblemKind.FLOW_LATE: ("flow_late", "job"),
+    ProblemKind.LATE: ("run_late", "job"),
+    ProblemKind.LONG: ("run_long", "job"),
+    ProblemKind.NO_SUCCESS: ("job_without_success", "job"),
+    ProblemKind.STALLED: ("job_stalled", "job"),
+    ProblemKind.FLAPPING: ("job_flapping", "job"),
+    ProblemKind.UNFINISHED: ("flow_unfinished", "job"),
+    WAITING: ("run_waits", "job"),
+    ProblemKind.DEAD_LETTERS: ("dead_letters", "queue"),
+    ProblemKind.WORKERS_LOST: ("workers_lost", "group"),
+    ProblemKind.NODE_LOST: ("member_unreachable", "node"),
+    DISCONNECTED: ("attempts_disconnected", "node"),
+    ProblemKind.CLOCK: ("clock_off", "node"),
+    ProblemKind.DISK: ("disk_full", "node"),
+    ProblemKind.CERTIFICATE: ("certificate_expires", "node"),
+}
+#: The check of all problems whose job has succeeded since. They are notes.
+UNDONE: Final = "slots_undone"
+#: Only the node on a host can examine these.
+_OF_HOSTS: Final = (ProblemKind.CLOCK, ProblemKind.DISK, ProblemKind.CERTIFICATE)
+_VERBS: Final = {RunState.TIMED_OUT: "timed out", RunState.LOST: "was lost"}
+
+
+def check_of(problem: Problem, here: str) -> str:
+    """Return the check of a problem, or "" if it gets no finding. `here`: the name of the answering node.
+
+    The doctor examines its own host, the quorum and calendars by itself, and finds those problems sooner.
+    """
+    if not problem.is_shown or problem.kind not in CHECKS or (problem.kind in _OF_HOSTS and problem.subject == here):
+        return ""
+    if problem.alert is not None and is_by_calendar(problem.alert.reason):
+        return ""
+    return CHECKS[problem.kind][0] if problem.is_open else UNDONE
+
+
+def finding_of(state: ClusterState, problem: Problem, since_ms: int, now_ms: int) -> Finding:
+    """Return the finding of a problem that has a check. `since_ms`: the start of the list's period."""
+    check, thing = CHECKS[problem.kind]
+    repair = advice_for(state, problem, since_ms).repair
+    return Finding(
+        *((Severity.WARNING, check) if problem.is_open else (Severity.NOTE, UNDONE)),
+        where=f"{thing} {problem.subject}",
+        what=problem.with_notes(_what(state, problem, now_ms)),
+        advice=_advice(problem, repair),
+        last_line=error_of(state, problem).text,
+        repair=repair,
+    )
+
+
+def _what(state: ClusterState, problem: Problem, now_ms: int) -> str:
+    ago, times, reason = span(max(0, now_ms - problem.since_ms)), problem.times, problem.reason
+    if problem.kind == ProblemKind.FAILED:
+        entry = find_entry(state, problem.run_id)
+        verb = _VERBS.get(entry.outcome, "failed") if entry is not None else "failed"
+        series = f"{times} runs did not succeed; the last one" if times > 1 else "a run"
+        return f"{series} {verb}" + f": {reason}".removeprefix(f": {verb}") * bool(
+            reason
+        )  # as in "timed out after 5 s"
+    if problem.kind == ProblemKind.MISSED:
+        slots = "1 slot was" if times == 1 else f"{times} slots were"
+        return f"{slots} missed, the first {ago} ago; the last one: {reason}"
+    if problem.alert is None or not problem.is_of_job:
+        return reason
+    step = f"the flow failed in {short_name(problem.alert.step)}: " if problem.alert.step else ""
+    return f"{step * (problem.kind == ProblemKind.FLOW)}{reason}, first noticed {ago} ago"
+
+
+def _advice(problem: Problem, repair: Repair | None) -> str:
+    if repair is None:
+        return "wait for the run that repairs it"
+    if problem.kind in _OF_HOSTS:
+        return f"run `peercron doctor --addr` with the address of {problem.subject}"
+    if problem.kind == ProblemKind.WORKERS_LOST:
+        return (
+            f"{repair.command}; if they are gone for good: peercron worker remove --offline --group {problem.subject}"
+        )
+    return f"bring it back; if its host is off: {repair.command}" if isinstance(repair, ConfirmDown) else repair.command

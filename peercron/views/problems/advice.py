@@ -1,0 +1,154 @@
+"""The repair of each kind of problem. No other place chooses one."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.jobs import Job
+from peercron.core.model.policies import Mode
+from peercron.core.model.runs import LIVE_RUN_STATES
+from peercron.core.queries.packed_flows import find_flow, flow_of_slot
+from peercron.core.queries.revisions import find_revision
+from peercron.core.queries.runs import find_entry, find_run, live_runs
+from peercron.core.queries.slot_outcomes import live_slots
+from peercron.core.queries.streaks import problem_of
+from peercron.views.job_nodes import lacks_node
+from peercron.views.json_rows import instant
+from peercron.views.problems.open_slots import recent_slots
+from peercron.views.problems.problem import RUNS_AGAIN, STOPPED, Problem, Standing
+from peercron.views.problems.problem_list import problem_of_alert
+from peercron.views.problems.repairs import Backfill, Look, Repair, ReplayQueue, RestoreRevision
+from peercron.views.problems.run_repairs import (
+    allows_backfill,
+    dead_letters_of,
+    is_repeated_by_queue,
+    repair_of_open_slots,
+    repair_of_run,
+    repair_of_step,
+    scheduled_slots,
+)
+
+#: The period of the list in all views that let the user choose none.
+PERIOD_MS: Final = 24 * 3_600_000
+
+
+class Advice(NamedTuple):
+    #: None: nothing is left to do, or the repair is under way.
+    repair: Repair | None = None
+    #: Number of the slots whose work is undone, as far as the ledger has them.
+    open_slots: int = 0
+
+
+def advice_for(state: ClusterState, problem: Problem, since_ms: int) -> Advice:
+    """Return the next step for a problem, as the state is now. `since_ms`: the start of the list's period."""
+    if problem.covered_by is not None:
+        return advice_for(state, problem.covered_by, since_ms)
+    if problem.standing is Standing.OVER or problem.known_repair is not None:
+        return Advice(problem.known_repair)
+    if not problem.is_of_job:
+        return Advice(_repair_without_job(problem))
+    job = _job(state, problem.subject)
+    if job is None:
+        return Advice()
+    if problem.kind in (ProblemKind.FAILED, ProblemKind.MISSED):
+        return _advice_for_slots(state, job, problem, since_ms)
+    if problem.kind in (ProblemKind.FLOW, ProblemKind.UNFINISHED, STOPPED):
+        return Advice(_repair_of_flow(state, job, problem))
+    if problem.kind == ProblemKind.FLOW_LATE and problem.run_id:
+        return Advice(Look(flow=problem.run_id))
+    if problem.kind in (ProblemKind.LONG, ProblemKind.FLAPPING) and problem.run_id:
+        return Advice(Look(run=problem.run_id))
+    return Advice(Look(job=job.key))
+
+
+def repair_of_alert(state: ClusterState, kind: ProblemKind, subject: str, now_ms: int) -> Repair | None:
+    """Return the repair that the list has for an alert. None: the alert has ended, or its repair is under way."""
+    alert = problem_of(state, kind, subject)
+    if alert is None or (kind is ProblemKind.DEAD_LETTERS and not dead_letters_of(state, subject)):
+        return None
+    return advice_for(state, problem_of_alert(state, alert, {}), now_ms - PERIOD_MS).repair
+
+
+def _job(state: ClusterState, key: str) -> Job | None:
+    return state.jobs.get(state.job_uids.get(key, ""))
+
+
+def _repair_without_job(problem: Problem) -> Repair:
+    if problem.kind == ProblemKind.DEAD_LETTERS:
+        return ReplayQueue(problem.subject)
+    if problem.kind == ProblemKind.WORKERS_LOST:
+        return Look(group=problem.subject)
+    return Look(node=problem.subject) if problem.kind == ProblemKind.NODE_LOST else Look()
+
+
+def _advice_for_slots(state: ClusterState, job: Job, problem: Problem, since_ms: int) -> Advice:
+    slots = recent_slots(state, job, since_ms)
+    is_missed = problem.kind == ProblemKind.MISSED
+    entry = find_entry(state, problem.run_id)
+    slot_ms = entry.slot_ms if entry is not None else problem.row.slot_ms if problem.row is not None else None
+    wanted = [slot for slot in slots.open if slot.is_missed == is_missed]
+    wanted = wanted or [slot for slot in slots.open if slot.slot_ms == slot_ms]  # the retry of a missed slot has failed
+    if not wanted and slot_ms in slots.live:
+        return Advice()
+    if any(lacks_node(state, run) for run in live_runs(state, job.uid)[:1]):
+        return Advice(Look(job=job.key), len(wanted))  # no node could take another run either
+    if is_repeated_by_queue(job, manual=entry is not None and entry.manual):
+        return Advice(repair_of_run(state, job, problem.run_id))
+    if wanted:
+        return Advice(repair_of_open_slots(state, job, slots, wanted), len(wanted))
+    if entry is None and slot_ms is not None and (repair := _repair_beyond_ledger(state, job, problem, slot_ms)):
+        return Advice(repair, problem.times)
+    # A repeated run of a slot that had succeeded has failed, or the ledger has forgotten the slot.
+    return Advice(repair_of_run(state, job, problem.run_id) if problem.is_open else None)
+
+
+def _repair_beyond_ledger(state: ClusterState, job: Job, problem: Problem, slot_ms: int) -> Repair | None:
+    """Return the repair of slots that only the history still has."""
+    if job.definition.mode is Mode.PARALLEL and problem.kind == ProblemKind.FAILED:
+        return Look(run=problem.run_id)  # the history does not know which shards have succeeded
+    if job.definition.after:
+        return Look(run=problem.run_id)  # a backfill would repeat the steps before it
+    if allows_backfill(job):
+        # Only an unbroken series is safe: the slots in between are unknown.
+        series = scheduled_slots(state, job, problem.since_ms, slot_ms)
+        if series := series if len(series) == problem.times else scheduled_slots(state, job, slot_ms, slot_ms):
+            return Backfill(job.key, instant(series[0]), instant(series[-1]))
+    return None if problem.is_open else Look(run=problem.run_id)
+
+
+def _repair_of_flow(state: ClusterState, job: Job, problem: Problem) -> Repair | None:
+    """Return the repair of a flow that has not reached its end, or None if its step runs again now."""
+    if RUNS_AGAIN in problem.notes:
+        return None
+    if problem.row is not None:
+        step, slot_ms = job, problem.row.slot_ms
+    else:
+        assert problem.alert is not None, "a problem comes from the history or from an alert"
+        step = _job(state, problem.alert.step) or state.jobs.get(problem.run_id.partition("/")[0]) or job
+        slot_ms = problem.alert.slot_ms
+    known = find_flow(state, flow_of_slot(state, step, problem.run_id))
+    is_live = known is not None and step.key in known.steps and known.steps[step.key].state in LIVE_RUN_STATES
+    if is_live or slot_ms in live_slots(state, [step]):
+        return None
+    if problem.kind == ProblemKind.FLOW and find_run(state, problem.run_id) is not None:
+        return repair_of_run(state, step, problem.run_id)
+    return repair_of_step(state, step.key, slot_ms) if slot_ms else Look(job=job.key)
+
+
+def repair_of_ended_run(state: ClusterState, run_id: str) -> Repair | None:
+    """Return the repair of one run, for its page. None: it has left no work undone, or its slot runs again now."""
+    job = state.jobs.get(run_id.partition("/")[0])
+    entry = find_entry(state, run_id) if job is not None else None
+    if job is None or entry is None:
+        return None
+    slots = recent_slots(state, job, entry.slot_ms)
+    wanted = [slot for slot in slots.open if slot.slot_ms == entry.slot_ms]
+    return repair_of_open_slots(state, job, slots, wanted) if wanted else None
+
+
+def repair_of_edit(state: ClusterState, job: Job) -> RestoreRevision | None:
+    """Return the request that undoes the last edit of a job. None: that revision is gone, or the edit was a restore."""
+    before = find_revision(state, job, job.revision_number - 1)
+    return RestoreRevision(job.key, before.number) if before is not None and not job.restored else None

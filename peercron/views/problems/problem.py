@@ -1,0 +1,114 @@
+"""Problem: one thing that is wrong with one job, queue, node or group, and the verdict that follows from all."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.error_lines import ErrorLine
+from peercron.core.model.alerts import OF_JOBS, ProblemKind
+from peercron.core.model.alerts import Problem as Alert
+from peercron.core.model.history_rows import HistoryRow
+from peercron.core.model.runs import AttemptState, RunState
+from peercron.core.queries.runs import find_run
+from peercron.views.error_lines import ERROR_LINE_LENGTH_MAX, FAILURES, error_line, error_line_of
+from peercron.views.problems.repairs import Repair
+
+if TYPE_CHECKING:
+    from peercron.formats.api.repairs import Verdict
+
+# The kinds that send no alert. All others are the values of `ProblemKind`.
+#: No online node may run a job.
+WAITING: Final = "waiting"
+#: A user has paused or cancelled a step of a flow.
+STOPPED: Final = "stopped"
+#: Attempts may still run on a lost member or worker.
+DISCONNECTED: Final = "disconnected"
+#: A node or a group of workers was lost, and is back.
+AWAY: Final = "away"
+#: Two of the notes of a problem.
+LATER_SUCCESS: Final = "a later slot succeeded"
+RUNS_AGAIN: Final = "runs again now"
+_OF_JOBS: Final = frozenset({*OF_JOBS, WAITING, STOPPED})
+_WITH_ERROR: Final = frozenset({ProblemKind.FAILED, ProblemKind.FLOW, ProblemKind.FLAPPING})
+
+
+class Standing(Enum):
+    """How much a problem asks of people."""
+
+    OPEN = auto()  # It needs attention, and counts for exit codes and for the verdict.
+    RECOVERED = auto()  # A later slot has succeeded, but the work of these slots is still undone.
+    EXPECTED = auto()  # A user has caused it, or has started its repair.
+    OVER = auto()  # It has left no work undone.
+
+
+class Problem(NamedTuple):
+    """One entry of the list. It is cheap to make: `error_of` and `repair_of` run only for those that are shown."""
+
+    kind: str
+    #: Key of the job or the queue, or name of the node, the group or the cluster.
+    subject: str
+    since_ms: int
+    last_ms: int
+    reason: str
+    standing: Standing = Standing.OPEN
+    #: How often it has happened.
+    times: int = 1
+    run_id: str = ""
+    #: Why the problem is not, or not only, what its reason says.
+    notes: tuple[str, ...] = ()
+    #: The problem that says it all. Views show that one instead.
+    covered_by: Problem | None = None
+    alert: Alert | None = None
+    #: The newest slot with the problem, from the history. None: the problem is known from the state alone.
+    row: HistoryRow | None = None
+    #: The repair, if the search for the problem has found it too. Views call `repair_of`.
+    known_repair: Repair | None = None
+
+    @property
+    def is_open(self) -> bool:
+        return self.standing is Standing.OPEN
+
+    @property
+    def is_of_job(self) -> bool:
+        return self.kind in _OF_JOBS
+
+    @property
+    def is_shown(self) -> bool:
+        """Return whether all views name the problem. `report` also has those that ask for nothing."""
+        return self.covered_by is None and self.standing in (Standing.OPEN, Standing.RECOVERED)
+
+    def with_notes(self, text: str) -> str:
+        return "; ".join(filter(None, [text, *self.notes]))
+
+
+def error_of(state: ClusterState, problem: Problem, chars_max: int = ERROR_LINE_LENGTH_MAX) -> ErrorLine:
+    """Return the error line of a problem's run. Problems share a cause only if equal lines have `is_error`."""
+    if problem.kind not in _WITH_ERROR or not problem.run_id:
+        return ErrorLine()
+    run, row = find_run(state, problem.run_id), problem.row
+    if run is not None:
+        line, outcome = error_line_of(run, chars_max), run.state
+        if (
+            not line.text and outcome is RunState.FAILED and run.shards
+        ):  # only the first failed shards keep their output
+            tails = (each.output_tail for each in run.tries if each.state is AttemptState.FAILED)
+            line = error_line(next(filter(None, tails), ""), chars_max)
+    elif row is not None and row.run_id == problem.run_id and row.outcome in FAILURES:
+        line, outcome = error_line(row.last_line, chars_max), RunState(row.outcome)
+    else:
+        return ErrorLine()
+    # The output of a run that timed out or was lost says how far it came, and not why it ended.
+    return line if outcome is RunState.FAILED else line._replace(is_error=False)
+
+
+def verdict_of(problems: Iterable[Problem], *, has_leader: bool, members_are_well: bool) -> Verdict:
+    """Return how the cluster is doing. The consensus notices a lost member before the state has its problem."""
+    if not has_leader:
+        return "no_leader"
+    kinds = {problem.kind for problem in problems if problem.standing is Standing.OPEN}
+    if not members_are_well or kinds - _OF_JOBS - {ProblemKind.DEAD_LETTERS}:
+        return "degraded"
+    return "attention" if kinds else "healthy"

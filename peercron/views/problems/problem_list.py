@@ -1,0 +1,249 @@
+"""Finds the problems of a cluster in its state and its history, and decides which problem covers which."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import chain, islice
+from typing import Final, Protocol
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.alerts import COUNTED, ProblemKind
+from peercron.core.model.alerts import Problem as Alert
+from peercron.core.model.history_rows import HistoryRow, Incident
+from peercron.core.model.runs import Run
+from peercron.core.queries.disconnected_attempts import disconnected_on
+from peercron.core.queries.joins import has_schedule
+from peercron.core.queries.member_names_and_sessions import node_of
+from peercron.core.queries.slot_outcomes import live_slots
+from peercron.core.queries.streaks import problem_of
+from peercron.core.queries.workers import workers_of
+from peercron.core.reasons import words
+from peercron.units import counted, span
+from peercron.views.capacity_shortages import due_ms
+from peercron.views.disconnected_attempts import member_disconnection
+from peercron.views.job_nodes import lacks_node
+from peercron.views.long_runs import started_ms
+from peercron.views.name_lists import first_names
+from peercron.views.problems.problem import AWAY, DISCONNECTED, LATER_SUCCESS, RUNS_AGAIN, WAITING, Problem, Standing
+from peercron.views.problems.repairs import ConfirmDown
+from peercron.views.problems.run_repairs import dead_letters_of, is_repeated_by_queue, takes_requests
+from peercron.views.problems.unfinished_flows import Unfinished, lacking_partner, unfinished_problems
+from peercron.views.workers import missed_workers
+
+#: At most this many of the runs that wait for a node are examined, the oldest first.
+WAITING_EXAMINED: Final = 1_000
+#: A run that no online node may run is a problem after this time. The node may be back sooner.
+WAITING_MS_MIN: Final = 60_000
+#: Alerts that a job has because it fails. They are no problems of their own while it does.
+FOLLOW_FROM_FAILURES: Final = (ProblemKind.FLAPPING, ProblemKind.NO_SUCCESS)
+
+#: (kind, subject) -> an open problem.
+Open = Mapping[tuple[str, str], Problem]
+
+
+class Trouble(Protocol):
+    """The failed slots of one job, or its missed slots. See `peercron.node.history.failed_slots`."""
+
+    @property
+    def newest(self) -> HistoryRow: ...
+    @property
+    def is_missed(self) -> bool: ...
+    @property
+    def slots(self) -> int: ...
+    @property
+    def first_slot_ms(self) -> int: ...
+    @property
+    def recovered(self) -> bool: ...
+    @property
+    def by_hand(self) -> bool: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Past:
+    """What a node's history says about a period. Without it, the list has the problems that the state knows."""
+
+    troubles: Sequence[Trouble] = ()
+    unfinished: Collection[Unfinished] = ()
+    #: The jobs with a failed or missed slot in a flow that no user has started.
+    failed_in_flows: Collection[str] = ()
+    #: The oldest first.
+    incidents: Sequence[Incident] = ()
+    #: Ids of the live runs that take much longer than usual.
+    slow_runs: Sequence[str] = ()
+
+
+def list_problems(state: ClusterState, past: Past, now_ms: int) -> Iterator[Problem | None]:
+    """Yield all problems, and None where the caller can let other tasks run. The state may change at each yield."""
+    found: list[Problem] = []
+    for problem in chain(
+        (_problem_of_slots(state, trouble, past.failed_in_flows) for trouble in past.troubles),
+        unfinished_problems(state, past.unfinished, found),
+        (lacking_partner(state, uid, now_ms) for uid in tuple(state.upstream_ends)),
+        _waiting(state, now_ms),
+        _slow(state, past.slow_runs),
+    ):
+        found += [problem] if problem is not None else []
+        yield problem
+    known = {(problem.kind, problem.subject): problem for problem in found if problem.is_open}
+    consumers = {queue: problem for problem in found if (queue := _queue_of_failure(state, problem))}
+    for alert in tuple(state.problems.values()):
+        problem = None if _is_found_otherwise(alert, known) else problem_of_alert(state, alert, known)
+        if problem is not None and (queue := _queue_of_failure(state, problem)):
+            consumers[queue] = problem
+        yield problem
+    yield from (_dead_letters(state, key, consumers.get(key)) for key in tuple(state.queues))
+    yield from list(_lost_members(state))
+    yield from (_disconnected(state, node_id) for node_id in tuple(state.live_attempts))
+    yield from _absences(past.incidents)
+
+
+def _problem_of_slots(state: ClusterState, trouble: Trouble, failed_in_flows: Collection[str]) -> Problem | None:
+    """Return the problem of a job's failed slots, or of its missed slots. None: its dead letters say it all."""
+    row, kind = trouble.newest, ProblemKind.MISSED if trouble.is_missed else ProblemKind.FAILED
+    job = state.jobs.get(row.job_uid) if state.job_uids.get(row.job_key) == row.job_uid else None
+    is_live = job is not None and row.slot_ms in live_slots(state, [job])
+    notes = (
+        *[LATER_SUCCESS] * trouble.recovered,
+        *[RUNS_AGAIN] * is_live,
+        *["the job has been deleted"] * (row.job_key not in state.job_uids),
+    )
+    problem = Problem(kind.value, row.job_key, trouble.first_slot_ms, row.ended_ms, _reason(row.reason))
+    problem = problem._replace(times=trouble.slots, run_id=row.run_id, notes=notes, row=row)
+    if job is None:
+        return problem._replace(standing=Standing.OVER)
+    if (alert := problem_of(state, kind, job.key)) is not None:
+        of_alert = problem_of_alert(state, alert, {})
+        return of_alert._replace(times=max(of_alert.times, trouble.slots), notes=notes, row=row)
+    if is_repeated_by_queue(job, manual=row.manual):
+        return None if dead_letters_of(state, job.definition.queue) else problem._replace(standing=Standing.OVER)
+    if is_live and trouble.slots == 1:
+        return problem._replace(standing=Standing.EXPECTED)
+    # Each slot of a scheduled flow must reach its end, so a later success does not make up for it.
+    if not trouble.recovered or (job.key in failed_in_flows and has_schedule(state, job.key)):
+        return problem
+    by_hand = trouble.by_hand or (bool(job.definition.after) and job.key not in failed_in_flows)
+    return problem._replace(standing=Standing.OVER if by_hand or not takes_requests(job) else Standing.RECOVERED)
+
+
+def _reason(reason: str) -> str:
+    return words(reason).removeprefix("missed: ")  # the kind says that already
+
+
+def _is_found_otherwise(alert: Alert, known: Open) -> bool:
+    """Return whether the history or another table of the state gives this problem, and knows more about it."""
+    if alert.kind in (ProblemKind.FAILED, ProblemKind.MISSED):
+        return (alert.kind, alert.subject) in known
+    return alert.kind in (ProblemKind.NODE_LOST, ProblemKind.DEAD_LETTERS)
+
+
+def problem_of_alert(state: ClusterState, alert: Alert, known: Open) -> Problem:
+    """Return the problem of an open alert. `known`: the open problems that the history has given."""
+    kind, times = alert.kind, alert.count if alert.kind in COUNTED else 1
+    reason = _lost_workers(state, alert.subject) if kind is ProblemKind.WORKERS_LOST else _reason(alert.reason)
+    return Problem(
+        *(kind.value, alert.subject, alert.since_ms, alert.last_ms, reason),
+        times=times,
+        run_id=alert.run_id,
+        covered_by=_covering(state, alert, known),
+        alert=alert,
+    )
+
+
+def _covering(state: ClusterState, alert: Alert, known: Open) -> Problem | None:
+    """Return the problem that says all about an alert: the failure of the same job, or the step that ended a flow."""
+    if alert.kind is ProblemKind.UNFINISHED:
+        return known.get((ProblemKind.UNFINISHED, alert.step))
+    if alert.kind is ProblemKind.FLOW:
+        step = state.jobs.get(alert.run_id.partition("/")[0])
+        key = alert.step or (step.key if step is not None else "")
+    elif alert.kind in FOLLOW_FROM_FAILURES:
+        key = alert.subject
+    else:
+        return None
+    failed = problem_of(state, ProblemKind.FAILED, key)
+    return known.get((ProblemKind.FAILED, key)) or (None if failed is None else problem_of_alert(state, failed, known))
+
+
+def _lost_workers(state: ClusterState, group: str) -> str:
+    lost, total = missed_workers(state, group), sum(not each.removed for each in workers_of(state, (group,)))
+    names = first_names([each.info.name for each in lost])
+    return f"{len(lost):,} of {counted(total, 'worker')} {'is' if len(lost) == 1 else 'are'} lost: {names}"
+
+
+def _queue_of_failure(state: ClusterState, problem: Problem) -> str:
+    """Return the queue that has the work of a failing job, or "" if the problem is another one."""
+    is_failure = problem.kind == ProblemKind.FAILED and problem.is_open
+    job = state.jobs.get(state.job_uids.get(problem.subject, "")) if is_failure else None
+    if job is None or not job.definition.queue:
+        return ""
+    manual = problem.run_id.partition("/")[2].startswith("m")
+    return job.definition.queue if is_repeated_by_queue(job, manual=manual) else ""
+
+
+def _dead_letters(state: ClusterState, queue_key: str, failing: Problem | None) -> Problem | None:
+    """Return the problem of a queue with dead letters. `failing`: that of the job that takes its items."""
+    dead = dead_letters_of(state, queue_key)
+    if not dead:
+        return None
+    alert = problem_of(state, ProblemKind.DEAD_LETTERS, queue_key)
+    why = words(dead[-1].reason) or "too many deliveries"
+    reason = f"{counted(len(dead), 'item')} in the dead-letter queue; the last one: {why}"
+    since_ms, last_ms = (alert.since_ms, alert.last_ms) if alert is not None else (dead[0].put_ms, dead[-1].put_ms)
+    return Problem(
+        ProblemKind.DEAD_LETTERS.value, queue_key, since_ms, last_ms, reason, covered_by=failing, alert=alert
+    )
+
+
+def _waiting(state: ClusterState, now_ms: int) -> Iterator[Problem | None]:
+    """Yield a problem for each job with runs that have waited for WAITING_MS_MIN because no node may run them."""
+    waiting: dict[str, list[Run]] = {}
+    for run_id in tuple(islice(state.unplaced, WAITING_EXAMINED)):
+        run = state.runs.get(run_id)
+        if run is not None and now_ms - due_ms(run) >= WAITING_MS_MIN and lacks_node(state, run):
+            waiting.setdefault(run.job_key, []).append(run)
+        yield None
+    for key, runs in waiting.items():
+        oldest = min(runs, key=lambda run: run.slot_ms)
+        why = f"not started for {span(now_ms - due_ms(oldest))}: {words(oldest.reason) or 'no eligible node is online'}"
+        yield Problem(WAITING, key, oldest.slot_ms, oldest.slot_ms, why, times=len(runs), run_id=oldest.id)
+
+
+def _slow(state: ClusterState, run_ids: Iterable[str]) -> Iterator[Problem]:
+    """Yield a problem for the first slow run of each job, unless the job has the alert LONG."""
+    seen = set[str]()
+    for run in filter(None, map(state.runs.get, run_ids)):
+        if run.job_key not in seen and problem_of(state, ProblemKind.LONG, run.job_key) is None:
+            seen.add(run.job_key)
+            since_ms, reason = started_ms(state, run), "the run takes much longer than usual"
+            yield Problem(ProblemKind.LONG.value, run.job_key, since_ms, since_ms, reason, run_id=run.id)
+
+
+def _lost_members(state: ClusterState) -> Iterator[Problem]:
+    kind = ProblemKind.NODE_LOST
+    for name, member in {member.info.name: member for member in state.members.values() if not member.open}.items():
+        at_ms = member.expired_ms
+        assert at_ms is not None, "the session of an offline member has an end"
+        yield Problem(kind.value, name, at_ms, at_ms, "the node is offline", alert=problem_of(state, kind, name))
+
+
+def _disconnected(state: ClusterState, node_id: str) -> Problem | None:
+    held = disconnected_on(state, node_id)
+    if not held:
+        return None
+    node, run = node_of(state, node_id), held[0][0]
+    at_ms = node.opened_ms if node.expired_ms is None else node.expired_ms
+    problem = Problem(DISCONNECTED, node.info.name, at_ms, at_ms, member_disconnection(state, node_id))
+    return problem._replace(run_id=run.parent or run.id, known_repair=ConfirmDown.of(state, node_id))
+
+
+def _absences(incidents: Iterable[Incident]) -> Iterator[Problem]:
+    """Yield each absence of a node, or of workers of a group, that has ended."""
+    ends = {"up": ("down", "the node was away"), "complete": ("incomplete", "workers of the group were lost")}
+    began_ms: dict[tuple[str, str], int] = {}
+    for incident in incidents:
+        start, what = ends.get(incident.what, ("", ""))
+        if (since_ms := began_ms.pop((start, incident.name), None)) is not None:
+            reason = f"{what} for {span(incident.at_ms - since_ms)}"
+            yield Problem(AWAY, incident.name, since_ms, incident.at_ms, reason, Standing.OVER)
+        began_ms[incident.what, incident.name] = incident.at_ms

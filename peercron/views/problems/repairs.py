@@ -1,0 +1,169 @@
+"""Repairs as data. A terminal prints the command of a repair, and a page draws a button from its fields."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass
+from shlex import quote
+from typing import TYPE_CHECKING, ClassVar, Self, cast
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.names import short_name
+from peercron.core.queries.member_names_and_sessions import name_of
+
+if TYPE_CHECKING:
+    from peercron.formats.api.repairs import RepairKind, RepairView
+
+
+def _command(*words: str) -> str:
+    return " ".join(["peercron", *(quote(word) for word in words if word)])
+
+
+@dataclass(frozen=True, slots=True)
+class RetryRun:
+    """Run one slot again. `alone`: without the jobs after it, because the failed run was started so."""
+
+    kind: ClassVar[RepairKind] = "retry_run"
+    job: str
+    run: str
+    alone: bool = False
+
+    @property
+    def command(self) -> str:
+        return _command("run", "retry", self.run, "--alone" * self.alone)
+
+
+@dataclass(frozen=True, slots=True)
+class RetryFailedParts:
+    """Run only those shards again that have not succeeded."""
+
+    kind: ClassVar[RepairKind] = "retry_failed_parts"
+    job: str
+    run: str
+    alone: bool = False
+
+    @property
+    def command(self) -> str:
+        return _command("run", "retry", self.run, "--failed", "--alone" * self.alone)
+
+
+@dataclass(frozen=True, slots=True)
+class RetryFlow:
+    """Run the steps of a flow again that have not succeeded. `job` has begun the flow."""
+
+    kind: ClassVar[RepairKind] = "retry_flow"
+    job: str
+    flow: str
+
+    @property
+    def command(self) -> str:
+        return _command("flow", "retry", self.flow)
+
+
+@dataclass(frozen=True, slots=True)
+class Backfill:
+    """Run the slots of a range that have not succeeded. Both ends are RFC 3339."""
+
+    kind: ClassVar[RepairKind] = "backfill"
+    job: str
+    first_slot: str
+    last_slot: str
+
+    @property
+    def command(self) -> str:
+        return _command("job", "backfill", short_name(self.job), "--from", self.first_slot, "--to", self.last_slot)
+
+
+@dataclass(frozen=True, slots=True)
+class RunJob:
+    """Start a new run, because the cluster has forgotten the slot that failed."""
+
+    kind: ClassVar[RepairKind] = "run_job"
+    job: str
+
+    @property
+    def command(self) -> str:
+        return _command("job", "run", short_name(self.job))
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayQueue:
+    """Move the dead letters of a queue back into it."""
+
+    kind: ClassVar[RepairKind] = "replay_queue"
+    queue: str
+    job: str = ""
+
+    @property
+    def command(self) -> str:
+        return _command("queue", "replay", short_name(self.queue))
+
+
+@dataclass(frozen=True, slots=True)
+class ConfirmDown:
+    """Give up the disconnected attempts of a host that is off, so that their runs go on."""
+
+    kind: ClassVar[RepairKind] = "confirm_down"
+    node: str
+    node_kind: str
+
+    @classmethod
+    def of(cls, state: ClusterState, node_id: str) -> Self:
+        return cls(name_of(state, node_id), "worker" if node_id in state.workers else "member")
+
+    @property
+    def command(self) -> str:
+        return _command(self.node_kind, "confirm-down", self.node)
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreRevision:
+    """Undo an edit of a job. This removes a cause; another repair then does the work."""
+
+    kind: ClassVar[RepairKind] = "restore_revision"
+    job: str
+    revision_number: int
+
+    @property
+    def command(self) -> str:
+        return _command("job", "rollback", short_name(self.job), str(self.revision_number))
+
+
+@dataclass(frozen=True, slots=True)
+class Look:
+    """No request repairs the problem, so a person must look. The first field that is set says where."""
+
+    kind: ClassVar[RepairKind] = "look"
+    run: str = ""
+    flow: str = ""
+    job: str = ""
+    group: str = ""
+    #: A member that is offline.
+    node: str = ""
+
+    @property
+    def command(self) -> str:
+        if self.run or self.flow:
+            return _command("run" if self.run else "flow", "show", self.run or self.flow)
+        if self.job:
+            return _command("job", "explain", short_name(self.job))
+        if self.group:
+            return _command("worker", "list", "--group", self.group, "--state", "lost")
+        if self.node:
+            remove = _command("member", "remove", self.node)
+            return f"systemctl start peercron    # on {self.node}; if it is gone for good: {remove}"
+        return _command("doctor")
+
+
+Repair = (
+    RetryRun | RetryFailedParts | RetryFlow | Backfill | RunJob | ReplayQueue | ConfirmDown | RestoreRevision | Look
+)
+
+
+def repair_view(repair: Repair) -> RepairView:
+    """Return a repair as JSON.
+
+    >>> repair_view(RetryFailedParts("default/patch", "7/m9"))["command"]
+    'peercron run retry 7/m9 --failed'
+    """
+    fields = {name: value for name, value in asdict(repair).items() if value}
+    return cast("RepairView", {"kind": repair.kind, "command": repair.command, **fields})

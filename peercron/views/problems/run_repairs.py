@@ -1,0 +1,241 @@
+"""Chooses the request that does the work of a run or a slot.
+
+The node must accept the request, and the request must repeat no success. Else the repair is a `Look`.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from peercron.core.apply.flows.lifecycle import flow_to_repeat
+from peercron.core.apply.flows.retry_and_cancel import steps_of_retry
+from peercron.core.apply.runs import overlap_obstacle
+from peercron.core.apply.shards import shards_to_repeat
+from peercron.core.cluster_state import ClusterState
+from peercron.core.command_result import Refused
+from peercron.core.commands import runs as commands
+from peercron.core.limits import QUEUED_SLOTS_MAX
+from peercron.core.model.flows import ALONE
+from peercron.core.model.jobs import Job
+from peercron.core.model.joins import UpstreamEnd
+from peercron.core.model.message_queues import Item
+from peercron.core.model.policies import Mode, Overlap, Require
+from peercron.core.model.runs import RunState
+from peercron.core.model.slice_mode import is_leaderless
+from peercron.core.model.triggers import TIMED
+from peercron.core.queries.application_jobs import is_application_job
+from peercron.core.queries.jobs_of_flow import first_job
+from peercron.core.queries.joins import find_night, has_schedule, job_of, outcomes_by_slot
+from peercron.core.queries.next_flow_steps import steps_to_retry
+from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
+from peercron.core.queries.queue_item_runs import queue_of_ended_run
+from peercron.core.queries.runs import find_entry, find_run, live_runs
+from peercron.core.schedule.calendars import schedule_of
+from peercron.core.schedule.pairing import nearest_slot
+from peercron.core.schedule.slots import ScheduleError, slots_between
+from peercron.views.json_rows import instant
+from peercron.views.problems.open_slots import OpenSlot, Slots
+from peercron.views.problems.repairs import (
+    Backfill,
+    Look,
+    Repair,
+    ReplayQueue,
+    RetryFailedParts,
+    RetryFlow,
+    RetryRun,
+    RunJob,
+)
+
+
+def takes_requests(job: Job) -> bool:
+    """Return whether a request can start a run of the job. Otherwise its application or its nodes start all runs."""
+    return not (is_leaderless(job.definition) or is_application_job(job))
+
+
+def allows_backfill(job: Job) -> bool:
+    definition = job.definition
+    is_timed = isinstance(definition.trigger, TIMED) and not definition.after
+    return is_timed and takes_requests(job) and definition.overlap is not Overlap.REPLACE
+
+
+def is_repeated_by_queue(job: Job, *, manual: bool) -> bool:
+    """Return whether a failed run of this job leaves its work in a queue, or among the dead letters."""
+    return job.definition.mode is Mode.QUEUE or bool(queue_of_ended_run(job.definition, manual=manual))
+
+
+def dead_letters_of(state: ClusterState, queue_key: str) -> list[Item]:
+    """Return the dead letters that a replay would bring back. Several queues can share one queue of dead letters."""
+    queue = state.queues.get(queue_key)
+    dead = state.items.get(f"{queue.namespace}/{queue.dead_letter_name}", {}) if queue is not None else {}
+    return [item for item in dead.values() if item.origin == queue_key and not item.token]
+
+
+def repair_of_open_slots(state: ClusterState, job: Job, slots: Slots, wanted: list[OpenSlot]) -> Repair:
+    """Return the repair of the newest of these slots, and of as many older ones as the same request can do."""
+    newest = wanted[0]
+    is_in_flow = bool(flow_to_repeat(state, job, newest.run_id)) and not newest.is_missed
+    if allows_backfill(job) and not is_in_flow and not is_repeated_by_queue(job, manual=False):
+        chosen = _slots_of_backfill(state, job, slots, wanted)
+        # `overlap` would skip a retry beside a live run. The runs of a backfill wait for their turn.
+        if len(chosen) > 1 or (chosen and _is_in_the_way(state, job)):
+            return Backfill(job.key, instant(chosen[-1]), instant(chosen[0]))
+    if job.definition.after and has_schedule(state, job.key) and not is_in_flow and newest.is_due:
+        return repair_of_step(state, job.key, newest.slot_ms)
+    return repair_of_run(state, job, newest.run_id)
+
+
+def _slots_of_backfill(state: ClusterState, job: Job, slots: Slots, wanted: list[OpenSlot]) -> list[int]:
+    """Return the newest open slots, newest first, whose range has no other slot that a backfill would run.
+
+    A backfill leaves out successes. But it runs a slot that a pause or a calendar has skipped, all shards of a slot,
+    and the first step of a flow whose later step has failed.
+    """
+    by_slot = {slot.slot_ms: slot for slot in wanted}
+    last_ms = wanted[0].slot_ms
+    known = sorted([at_ms for at_ms in (*by_slot, *slots.done, *slots.live) if at_ms <= last_ms])[-QUEUED_SLOTS_MAX:]
+    room = QUEUED_SLOTS_MAX - sum(run.state is RunState.QUEUED for run in live_runs(state, job.uid))
+    left_out = slots.live if job.key in state.followers else slots.live | slots.done
+    chosen = list[int]()
+    # Unknown slots in between can make the range too long. Then a shorter one is tried.
+    for first_ms in (known[0], known[len(known) // 2], known[-2:][0], last_ms):
+        scheduled = scheduled_slots(state, job, first_ms, last_ms)
+        if scheduled[-1:] == (last_ms,):
+            for at_ms in reversed(scheduled):
+                if (
+                    at_ms in by_slot
+                    and len(chosen) < room
+                    and not _may_be_partly_done(state, job, by_slot[at_ms].run_id)
+                ):
+                    chosen.append(at_ms)
+                elif at_ms not in left_out:
+                    break
+            break
+    return chosen
+
+
+def scheduled_slots(state: ClusterState, job: Job, first_ms: int, last_ms: int) -> tuple[int, ...]:
+    """Return the slots that a backfill of this range has. Empty: there are none, or more than it accepts."""
+    with suppress(ScheduleError):
+        found = slots_between(schedule_of(job, state.calendars), first_ms - 1, last_ms, job.uid, QUEUED_SLOTS_MAX + 1)
+        return found if len(found) <= QUEUED_SLOTS_MAX else ()
+    return ()
+
+
+def _may_be_partly_done(state: ClusterState, job: Job, run_id: str) -> bool:
+    """Return whether shards of an ended run have succeeded, or whether the cluster can no longer tell."""
+    if job.definition.mode is not Mode.PARALLEL:
+        return False
+    if (run := find_run(state, run_id)) is not None:
+        return run.state is not RunState.SUCCEEDED and any(shard.state is RunState.SUCCEEDED for shard in run.ended)
+    entry = find_entry(state, run_id)
+    if entry is None or entry.outcome is RunState.SUCCEEDED:
+        return entry is None
+    return entry.attempts > (0 if entry.manual else 1)  # a retry may have left out shards that had succeeded
+
+
+def _is_in_the_way(state: ClusterState, job: Job) -> bool:
+    """Return whether a live run would make the cluster skip a retry, or would be cancelled by it."""
+    is_replaced = job.definition.overlap is Overlap.REPLACE and job.uid in state.live_runs
+    return is_replaced or bool(overlap_obstacle(state, job))
+
+
+def repair_of_run(state: ClusterState, job: Job, run_id: str) -> Repair:
+    """Return the repair of an ended run, or of a slot that got no run. In a flow, it takes the flow to its end."""
+    run, entry = find_run(state, run_id), find_entry(state, run_id)
+    manual = run.manual if run is not None else entry is not None and entry.manual
+    if is_repeated_by_queue(job, manual=manual):
+        queue = job.definition.queue
+        if dead_letters_of(state, queue):
+            return ReplayQueue(queue, job.key)
+        if job.definition.mode is not Mode.QUEUE or state.items.get(queue):
+            return Look(job=job.key)  # the queue repeats the item by itself
+    known = find_flow(state, flow_to_repeat(state, job, run_id)) if entry is None or entry.attempts else None
+    return (known and _repair_of_flow(state, known)) or _retry(state, job, run_id)
+
+
+def _repair_of_flow(state: ClusterState, known: KnownFlow) -> Repair | None:
+    """Return the next step towards the end of a flow, or None if the cluster would refuse its retry."""
+    again = steps_of_retry(state, commands.RetryFlow(known.flow.id))
+    if isinstance(again, Refused):
+        return None
+    for key in again:  # a retry of the flow would run all shards of these steps
+        step = known.steps.get(key)
+        if step is not None and step.run_id and _may_be_partly_done(state, job_of(state, key), step.run_id):
+            return _retry(state, job_of(state, key), step.run_id)
+    return RetryFlow(known.flow.job_key, known.flow.id)
+
+
+def _retry(state: ClusterState, job: Job, run_id: str) -> Repair:
+    """Return the retry of one run, without regard to the other steps of its flow."""
+    run, entry = find_run(state, run_id), find_entry(state, run_id)
+    if not takes_requests(job) or _is_in_the_way(state, job):
+        return Look(job=job.key)
+    if entry is None and run is None:
+        return Look(job=job.key) if job.definition.mode is Mode.PARALLEL else RunJob(job.key)
+    if is_repeated_by_queue(job, manual=(run or entry).manual) and job.definition.mode is not Mode.QUEUE:  # type: ignore[union-attr]
+        return Look(job=job.key)
+    if run is not None:
+        lacks_input = bool(run.payload_bytes) and run_id not in state.payloads
+    else:  # a retry would run without the params of the event
+        lacks_input = run_id.partition("/")[2].startswith("e") and not job.definition.after
+    if lacks_input:
+        return Look(run=run_id)
+    alone = run is not None and run.flow == ALONE and not flow_to_repeat(state, job, run_id)
+    if not _may_be_partly_done(state, job, run_id):
+        return RetryRun(job.key, run_id, alone)
+    is_refused = isinstance(shards_to_repeat(state, job, run_id), Refused)
+    return Look(run=run_id) if is_refused else RetryFailedParts(job.key, run_id, alone)
+
+
+def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> Repair:
+    """Return the repair that lets the job `key` run for a slot. It repeats the first cause, also before a join."""
+    while (end := _cause_before_join(state, key, slot_ms)) is not None:
+        if not end.run_id:
+            return backfill_of_step(state, end.job_key, end.slot_ms, end.slot_ms)
+        key, slot_ms = end.job_key, end.slot_ms
+    job, first = job_of(state, key), job_of(state, first_job(state, key))
+    own, of_first = outcomes_by_slot(state, key).get(slot_ms), outcomes_by_slot(state, first.key).get(slot_ms)
+    known = find_flow(state, flow_of_slot(state, job, own.run_id)) if own is not None else None
+    if known is not None and steps_to_retry(state, known):
+        if repair := _repair_of_flow(state, known):
+            return repair
+        if first.definition.queue and dead_letters_of(state, first.definition.queue):
+            return ReplayQueue(first.definition.queue, first.key)
+        return Look(flow=known.flow.id)
+    if of_first is not None and of_first.outcome is not RunState.SUCCEEDED:
+        return _retry(state, first, of_first.run_id)
+    if own is not None:  # the flow is no longer kept, or an edit has moved the job to this flow
+        return _retry(state, job, own.run_id)
+    return backfill_of_step(state, key, slot_ms, slot_ms)
+
+
+def backfill_of_step(state: ClusterState, key: str, first_ms: int, last_ms: int) -> Repair:
+    """Return the backfill of the flows of the job `key`, if their first job allows one."""
+    first = job_of(state, first_job(state, key))
+    if not allows_backfill(first):
+        return Look(job=first.key)
+    with suppress(ScheduleError):  # the schedule may have been edited since
+        first_ms, last_ms = (nearest_slot(first, at_ms, state.calendars) for at_ms in (first_ms, last_ms))
+    if not scheduled_slots(state, first, first_ms, last_ms):
+        first_ms = last_ms
+    return Backfill(first.key, instant(first_ms), instant(last_ms))
+
+
+def _cause_before_join(state: ClusterState, key: str, slot_ms: int) -> UpstreamEnd | None:
+    """If the flow of the job begins with a skipped join that lacks an upstream job, return that job's end."""
+    first = job_of(state, first_job(state, key))
+    night = find_night(state, first.uid, slot_ms)
+    entry = outcomes_by_slot(state, first.key).get(slot_ms) if night is not None else None
+    if night is None or entry is None or entry.outcome is not RunState.SKIPPED:
+        return None
+    # The reason of the skip does not decide: a pause hides that an upstream job is missing too.
+    unwell = [end for end in night.ends if not end.is_well and end.job_key in first.definition.after]
+    unwell = [end for end in unwell if not _has_succeeded_since(state, end)]
+    needs_all = first.definition.require is Require.ALL_SUCCEEDED
+    return next((end for end in unwell if needs_all or not end.has_begun), None)
+
+
+def _has_succeeded_since(state: ClusterState, end: UpstreamEnd) -> bool:
+    """Return whether the job has been repaired, while its night still waits for another job."""
+    entry = outcomes_by_slot(state, end.job_key).get(end.slot_ms)
+    return entry is not None and entry.outcome is RunState.SUCCEEDED

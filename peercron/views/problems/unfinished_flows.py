@@ -1,0 +1,106 @@
+"""The problems of flows that did not reach their end, although no step has failed."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Protocol
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.history_rows import HistoryRow
+from peercron.core.names import short_name
+from peercron.core.planner.joins import waiting_nights
+from peercron.core.queries.joins import has_schedule, job_of
+from peercron.core.queries.runs import live_runs
+from peercron.core.queries.unfinished_flows import Cause, is_merged
+from peercron.core.reasons import words
+from peercron.views.json_rows import instant
+from peercron.views.problems.problem import LATER_SUCCESS, RUNS_AGAIN, STOPPED, Problem, Standing
+from peercron.views.problems.run_repairs import backfill_of_step
+
+
+class Unfinished(Protocol):
+    """The skipped or cancelled slots of one job. See `peercron.node.history.unfinished_slots`."""
+
+    @property
+    def newest(self) -> HistoryRow: ...
+    @property
+    def cause(self) -> Cause: ...
+    @property
+    def slots(self) -> int: ...
+    @property
+    def by_hand(self) -> bool: ...
+    @property
+    def recovered(self) -> bool: ...
+
+
+def unfinished_problems(
+    state: ClusterState, found: Collection[Unfinished], before: Collection[Problem]
+) -> Iterator[Problem | None]:
+    """Yield a problem for each job that was skipped or cancelled in a flow, and None where the caller can pause.
+
+    A step that only follows from an earlier step is covered by the problem of that step. `before`: the problems of
+    failed and missed slots.
+    """
+    problems = []
+    for each in found:
+        yield None
+        if state.job_uids.get(each.newest.job_key) == each.newest.job_uid:
+            problems.append((each.cause, _problem(state, each)))
+    listed = {problem.subject: problem for problem in before}
+    wrong = {each.subject: each for each in (*before, *(problem for _, problem in problems)) if each.is_open}
+    stopped = {problem.subject: problem for cause, problem in problems if cause is Cause.STOPPED}
+    for cause, problem in problems:
+        covering = stopped if cause is Cause.STOPPED else wrong if problem.is_open else listed | wrong
+        upstream = "" if cause is Cause.OWN else _upstream_among(state, problem.subject, covering)
+        yield problem._replace(covered_by=covering.get(upstream))
+
+
+def _problem(state: ClusterState, found: Unfinished) -> Problem:
+    row = found.newest
+    step = state.flow_steps.get(row.flow, {}).get(row.job_key)
+    is_retried = row.flow in state.flows and (step is None or not step.ended_ms)
+    is_live = is_retried or any(run.slot_ms == row.slot_ms for run in live_runs(state, row.job_uid))
+    is_stopped = found.cause is Cause.STOPPED
+    if is_merged(state, row.job_key, row.reason) or (found.recovered and found.by_hand and not is_stopped):
+        standing = Standing.OVER
+    elif is_stopped or (is_live and found.slots == 1):
+        standing = Standing.EXPECTED
+    else:
+        standing = Standing.RECOVERED if found.recovered and not has_schedule(state, row.job_key) else Standing.OPEN
+    kind, reason = STOPPED if is_stopped else ProblemKind.UNFINISHED.value, f"{row.outcome}: {words(row.reason)}"
+    notes = (RUNS_AGAIN,) if is_live else (LATER_SUCCESS,) if found.recovered else ()
+    return Problem(
+        kind, row.job_key, row.slot_ms, row.ended_ms, reason, standing, found.slots, row.run_id, notes, row=row
+    )
+
+
+def _upstream_among(state: ClusterState, key: str, keys: Collection[str]) -> str:
+    """Return one of these jobs that is upstream of the job `key`, directly or not. Empty: none is."""
+    seen, left = set[str](), [key] if key in state.job_uids else []
+    while left:
+        for upstream in job_of(state, left.pop()).definition.after:
+            if upstream in keys:
+                return upstream
+            if upstream not in seen:
+                seen.add(upstream)
+                left.append(upstream)
+    return ""
+
+
+def lacking_partner(state: ClusterState, job_uid: str, now_ms: int) -> Problem | None:
+    """Return the problem of a join that waits for a backfill that nobody has started."""
+    job = state.jobs.get(job_uid)
+    lacking = [
+        (night.slot_ms, partner)
+        for night in (waiting_nights(state, job, now_ms) if job is not None else ())
+        for partner in night.partners
+        if not (partner.has_ended or partner.is_coming)
+    ]
+    if job is None or not lacking:
+        return None
+    night_ms, key = lacking[-1][0], lacking[-1][1].key
+    slots = [partner.slot_ms for _, partner in lacking if partner.key == key]
+    why = f"waits for {short_name(key)}, which has no run for the night of {instant(night_ms)}"
+    problem = Problem(ProblemKind.UNFINISHED.value, job.key, night_ms, night_ms, why, times=len(slots))
+    return problem._replace(known_repair=backfill_of_step(state, key, slots[0], slots[-1]))

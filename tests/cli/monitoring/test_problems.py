@@ -1,0 +1,196 @@
+"""All views name the same problems and the same repairs, and a repair does the undone work once."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import replace
+
+import pytest
+
+from peercron.alerts.message import message_of
+from peercron.client import Connection
+from peercron.core.commands.alerts import SetChannel
+from peercron.core.commands.jobs import PauseJob, ResumeJob
+from peercron.core.commands.message_queues import PutItem
+from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind
+from peercron.core.names import short_name
+from tests.cli.conftest import Shell
+from tests.cli.monitoring.troubled_cluster import JOBS, TOKEN, WORKERS, TroubledCluster, error_of
+
+WORDS = {"healthy": "healthy", "attention": "needs attention", "degraded": "degraded"}
+
+
+@pytest.fixture
+def cluster(shell: Shell) -> TroubledCluster:
+    return TroubledCluster(shell)
+
+
+def get(cluster: TroubledCluster, path: str):
+    return Connection((cluster.shell.url,), 10, TOKEN).request("GET", path).json
+
+
+def command_of(row) -> str:
+    return (row.get("repair") or {}).get("command", "")
+
+
+def home(cluster: TroubledCluster) -> set[tuple[str, str]]:
+    """Return (subject, command) for each problem on the dashboard's Home."""
+    groups = get(cluster, "/v1/problems")["problems"]
+    of_jobs = [job for group in groups if group["kind"] != "disconnected" for job in group["jobs"]]
+    return {(group["subject"], command_of(group)) for group in groups} | {(j["key"], command_of(j)) for j in of_jobs}
+
+
+def agreed_problems(cluster: TroubledCluster) -> set[tuple[str, str]]:
+    """Return the problems of Home, after comparing all other views with them."""
+    expected, answer = home(cluster), get(cluster, "/v1/problems")
+    report = json.loads(cluster.run("peercron report --since 2027-01-15T00:00:00Z -o json").stdout)
+    assert {(row["name"], row["command"]) for row in report["troubles"] if row["command"]} == expected
+    assert report["wrong"] == (answer["verdict"] != "healthy")
+
+    doctor = json.loads(cluster.run("peercron doctor -o json").stdout)["findings"]
+    assert {(row["where"].split()[1], command_of(row)) for row in doctor if "repair" in row} == expected
+
+    alerts = get(cluster, "/v1/alerts")
+    rows = [row for row in alerts["alerts"] + alerts["without_alert"] if "covered_by" not in row]
+    assert {(row["subject"], command_of(row)) for row in rows} == expected
+    for alert, row in zip(
+        sorted(cluster.state.problems.values(), key=lambda a: a.since_ms), alerts["alerts"], strict=True
+    ):
+        message = message_of(cluster.state, "c", "ops", {1: Notice(NoticeKind.OPENED, alert, alert.last_ms)})
+        assert f": {command_of(row)}\n" in f"{message.text}\n"
+
+    navigation = get(cluster, "/v1/overview/navigation")
+    assert (navigation["verdict"], navigation["problems"]) == (answer["verdict"], answer["total"])
+    errors = {group["last_line"] for group in answer["problems"] if group["kind"] in ("failed", "flow")}
+    assert errors <= {error_of(short_name(subject)) for subject, _ in expected}
+    for view in ("top --once", "status", "doctor", "alert list"):
+        text = cluster.run(f"peercron {view}").stdout
+        assert [each for each in (*errors, *(command for _, command in expected)) if each not in text] == [], text
+        if view in ("top --once", "status"):
+            assert f"  {WORDS[answer['verdict']]}  " in text.splitlines()[0]
+    return expected
+
+
+def flapping(cluster: TroubledCluster) -> set[tuple[str, str]]:
+    """Return the jobs that fail and succeed by turns. That leaves no work undone, and only time can end it."""
+    groups = get(cluster, "/v1/problems")["problems"]
+    return {(group["subject"], group["command"]) for group in groups if group["kind"] == "flapping"}
+
+
+def repair(cluster: TroubledCluster, command: str) -> None:
+    result = cluster.run(command)
+    assert result.exit_code == 0, (command, result.output)
+    cluster.settle()
+
+
+@pytest.mark.parametrize("seed", [*range(6), *[pytest.param(n, marks=pytest.mark.exhaustive) for n in range(6, 300)]])
+def test_all_views_agree_and_their_repairs_do_each_piece_of_undone_work_once(shell: Shell, seed: int) -> None:
+    cluster = TroubledCluster(shell, seed)
+    cluster.do(SetChannel("ops", ChannelKind.MAIL, "ops@example.org"))
+    cluster.make_troubles()
+    cluster.fails = lambda work: False
+    problems = agreed_problems(cluster)
+    assert {f"default/{name}" for name, *_ in cluster.undone} <= {subject for subject, _ in problems} | {
+        *(f"default/{name}" for name in ("mail", "render", "migrate", "reindex"))  # their queue or host is named
+    }
+    for command in sorted(command for _, command in problems if "confirm-down" in command):
+        repair(cluster, command)
+    for returned in cluster.lost:
+        cluster.do(returned)
+    cluster.shell.clock.step_wall(60_000)
+    cluster.settle()
+    for turn in range(40):
+        problems = (agreed_problems(cluster) if turn == 1 else home(cluster)) - flapping(cluster)
+        if not problems:
+            break
+        successes = cluster.successes.total()
+        repair(cluster, command := cluster.random.choice(sorted(problems))[1])
+        assert cluster.successes.total() > successes, f"{command} has done no work"
+        assert command not in {command for _, command in home(cluster)}
+    assert (agreed_problems(cluster), cluster.undone, cluster.state.runs) == (flapping(cluster), set(), {})
+    assert set(cluster.successes.values()) <= {1}, "no work is done twice"
+    slots = [{slot for job, slot, _ in cluster.successes if job == name} for name in ("extract", "load")]
+    assert slots[0] == slots[1], "each flow has reached its end"
+    codes = {cluster.run(f"peercron {view}").exit_code for view in ("report", "alert list")}
+    assert codes == {5 if flapping(cluster) else 0}
+
+
+def hours(cluster: TroubledCluster, outcomes: str) -> None:
+    """Let the slots of the job backup pass: "x" fails, "." succeeds, and "p" is skipped by a pause."""
+    cluster.add(JOBS["runs"][0])
+    for outcome in outcomes:
+        cluster.fails = lambda work, outcome=outcome: outcome == "x"
+        cluster.do((PauseJob if outcome == "p" else ResumeJob)("default/backup"))
+        cluster.next_hour()
+    cluster.fails = lambda work: False
+
+
+def test_only_the_shard_that_has_failed_runs_again(cluster: TroubledCluster) -> None:
+    cluster.add(*JOBS["shards"])
+    cluster.fails = lambda work: work[2] == "w2.1"
+    cluster.next_hour()
+    cluster.fails = lambda work: False
+    ((_, command),) = home(cluster)
+    assert re.fullmatch(r"peercron run retry \S+ --failed", command)
+    repair(cluster, command)
+    assert (list(cluster.successes.values()), home(cluster)) == ([1] * len(WORKERS), set())
+
+
+def test_a_failed_item_is_replayed_and_its_run_is_not_retried(cluster: TroubledCluster) -> None:
+    cluster.add(*JOBS["items"])
+    cluster.fails = lambda work: True
+    cluster.do(PutItem("default", "mails", b"1"))
+    cluster.settle()
+    (group,) = get(cluster, "/v1/problems")["problems"]
+    assert group["repair"] == get(cluster, f"/v1/runs/{group['jobs'][0]['run']}")["repair"]
+    assert (group["repair"]["kind"], group["repair"]["queue"]) == ("replay_queue", "default/mails")
+
+
+def test_slots_stay_undone_after_a_later_success_and_one_backfill_does_them(cluster: TroubledCluster) -> None:
+    hours(cluster, "xxxx.xxxxx.")
+    answer = get(cluster, "/v1/problems")
+    (group,) = answer["problems"]
+    assert (group["recovered"], group["jobs"][0]["open_slots"], answer["ended"]) == (True, 9, [])
+    assert (answer["verdict"], cluster.run("peercron report").exit_code) == ("healthy", 0)
+    repair(cluster, group["command"])
+    assert (list(cluster.successes.values()), home(cluster)) == ([1] * 11, set())
+
+
+def test_a_backfill_begins_where_the_failures_began_although_the_period_is_shorter(cluster: TroubledCluster) -> None:
+    hours(cluster, ".xxx.")
+    (line,) = get(cluster, "/v1/report?since=90m")["troubles"]
+    assert {("default/backup", line["command"])} == home(cluster)
+    assert line["repair"]["kind"] == "backfill"
+
+
+def test_a_backfill_spans_no_slot_that_a_pause_has_skipped(cluster: TroubledCluster) -> None:
+    hours(cluster, "xxpxx")
+    for _ in range(2):
+        ((_, command),) = home(cluster)
+        repair(cluster, command)
+    assert (cluster.successes.keys(), home(cluster)) == (cluster.failed, set())
+
+
+def test_an_attempt_on_a_lost_worker_can_be_confirmed_down_from_its_page(cluster: TroubledCluster) -> None:
+    cluster.add(*JOBS["lost worker"])
+    cluster.lose_worker()
+    assert get(cluster, "/v1/overview/navigation")["verdict"] == "degraded"
+    assert cluster.run("peercron doctor").stdout.splitlines()[-1].startswith("peercron: degraded")
+    status = cluster.run("peercron status")
+    assert ("  degraded  " in status.stdout, status.exit_code) == (True, 0)
+    (running,) = get(cluster, "/v1/overview/activity")["running"]
+    (attempt,) = get(cluster, f"/v1/runs/{running['id']}")["attempts"]
+    assert running["disconnected"]
+    assert attempt["repair"] == get(cluster, "/v1/problems")["problems"][0]["repair"]
+    assert attempt["repair"]["command"] == "peercron worker confirm-down w9"
+
+
+def test_an_edit_before_the_failures_can_be_undone_as_printed(cluster: TroubledCluster) -> None:
+    hours(cluster, ".")
+    cluster.add(replace(JOBS["runs"][0], timeout_ms=1_000))
+    cluster.fails = lambda work: True
+    cluster.next_hour()
+    repair(cluster, get(cluster, "/v1/problems")["problems"][0]["change"]["repair"]["command"])
+    assert [job.definition for job in cluster.state.jobs.values()] == JOBS["runs"][:1]
+    assert "repair" not in get(cluster, "/v1/problems")["problems"][0].get("change", {})
