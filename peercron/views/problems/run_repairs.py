@@ -6,6 +6,7 @@ The node must accept the request, and the request must repeat no success. Else t
 from __future__ import annotations
 
 from contextlib import suppress
+from typing import Final
 
 from peercron.core.apply.flows.lifecycle import flow_to_repeat
 from peercron.core.apply.flows.retry_and_cancel import steps_of_retry
@@ -26,6 +27,7 @@ from peercron.core.model.triggers import TIMED
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.joins import find_night, has_schedule, job_of, outcomes_by_slot
+from peercron.core.queries.late_results import LATE_SUCCESS_LEVEL, has_succeeded_late, is_shard_done
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
@@ -45,6 +47,9 @@ from peercron.views.problems.repairs import (
     RetryRun,
     RunJob,
 )
+
+#: At most this many open slots of a job are tried for one that a request can repair.
+SLOTS_TRIED: Final = 5
 
 
 def takes_requests(job: Job) -> bool:
@@ -71,7 +76,18 @@ def dead_letters_of(state: ClusterState, queue_key: str) -> list[Item]:
 
 
 def repair_of_open_slots(state: ClusterState, job: Job, slots: Slots, wanted: list[OpenSlot]) -> Repair:
-    """Return the repair of the newest of these slots, and of as many older ones as the same request can do."""
+    """Return the repair of the newest of these slots, and of as many older ones as the same request can do.
+
+    A slot that no request can repair does not hide the ones before it.
+    """
+    first = _repair_of_newest(state, job, slots, wanted)
+    if not (isinstance(first, Look) and first.run):
+        return first
+    older = (_repair_of_newest(state, job, slots, wanted[n:]) for n in range(1, min(len(wanted), SLOTS_TRIED)))
+    return next((repair for repair in older if not isinstance(repair, Look)), first)
+
+
+def _repair_of_newest(state: ClusterState, job: Job, slots: Slots, wanted: list[OpenSlot]) -> Repair:
     newest = wanted[0]
     is_in_flow = bool(flow_to_repeat(state, job, newest.run_id)) and not newest.is_missed
     if allows_backfill(job) and not is_in_flow and not is_repeated_by_queue(job, manual=False):
@@ -122,11 +138,16 @@ def scheduled_slots(state: ClusterState, job: Job, first_ms: int, last_ms: int) 
 
 
 def _may_be_partly_done(state: ClusterState, job: Job, run_id: str) -> bool:
-    """Return whether shards of an ended run have succeeded, or whether the cluster can no longer tell."""
-    if job.definition.mode is not Mode.PARALLEL:
-        return False
+    """Return whether a run without success has done some of its work, or whether the cluster can no longer tell.
+
+    Some of its shards may have succeeded. A lost attempt may have reported its success later.
+    """
+    is_parallel = job.definition.mode is Mode.PARALLEL
     if (run := find_run(state, run_id)) is not None:
-        return run.state is not RunState.SUCCEEDED and any(shard.state is RunState.SUCCEEDED for shard in run.ended)
+        has_done_shard = is_parallel and any(is_shard_done(shard, LATE_SUCCESS_LEVEL) for shard in run.ended)
+        return run.state is not RunState.SUCCEEDED and (has_done_shard or has_succeeded_late(run.attempts))
+    if not is_parallel:
+        return False
     entry = find_entry(state, run_id)
     if entry is None or entry.outcome is RunState.SUCCEEDED:
         return entry is None
@@ -170,9 +191,9 @@ def _retry(state: ClusterState, job: Job, run_id: str) -> Repair:
     run, entry = find_run(state, run_id), find_entry(state, run_id)
     if not takes_requests(job) or _is_in_the_way(state, job):
         return Look(job=job.key)
-    if entry is None and run is None:
+    if (known := run or entry) is None:
         return Look(job=job.key) if job.definition.mode is Mode.PARALLEL else RunJob(job.key)
-    if is_repeated_by_queue(job, manual=(run or entry).manual) and job.definition.mode is not Mode.QUEUE:  # type: ignore[union-attr]
+    if queue_of_ended_run(job.definition, manual=known.manual):
         return Look(job=job.key)
     if run is not None:
         lacks_input = bool(run.payload_bytes) and run_id not in state.payloads
@@ -183,8 +204,13 @@ def _retry(state: ClusterState, job: Job, run_id: str) -> Repair:
     alone = run is not None and run.flow == ALONE and not flow_to_repeat(state, job, run_id)
     if not _may_be_partly_done(state, job, run_id):
         return RetryRun(job.key, run_id, alone)
-    is_refused = isinstance(shards_to_repeat(state, job, run_id), Refused)
-    return Look(run=run_id) if is_refused else RetryFailedParts(job.key, run_id, alone)
+    shards = shards_to_repeat(state, job, run_id)
+    if run is None or isinstance(shards, Refused):
+        return Look(run=run_id)
+    repeats_success = any(
+        is_shard_done(each, LATE_SUCCESS_LEVEL) and not is_shard_done(each, state.level) for each in run.ended
+    )
+    return Look(run=run_id) if repeats_success else RetryFailedParts(job.key, run_id, alone)
 
 
 def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> Repair:

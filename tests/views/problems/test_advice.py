@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from peercron.core.apply import apply
 from peercron.core.commands import runs as commands
 from peercron.core.commands.jobs import PauseJob, ResumeJob
 from peercron.core.commands.members import ExpireSession
 from peercron.core.commands.message_queues import PutItem, PutQueue, TakeItem
 from peercron.core.commands.slice_mode import RecordSlices
 from peercron.core.limits import QUEUED_SLOTS_MAX, RUNS_KEPT_PER_JOB
-from peercron.core.model.policies import Concurrency, Mode, Overlap
+from peercron.core.model.policies import Concurrency, Guarantee, Mode, Overlap
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
@@ -28,7 +29,20 @@ from peercron.views.problems.repairs import (
     RunJob,
 )
 from peercron.views.problems.run_repairs import repair_of_step
-from tests.core.builders import NOW, SECOND, cluster, done, finished, fired, job, only_run, place, put
+from tests.core.builders import (
+    NOW,
+    SECOND,
+    attempt_of,
+    cluster,
+    done,
+    finished,
+    fired,
+    job,
+    only_run,
+    place,
+    put,
+    started,
+)
 from tests.views.listed_problems import end_attempts, listed, run_slots, troubles_of
 
 KEY = "default/job"
@@ -240,3 +254,15 @@ def test_a_run_whose_slot_has_succeeded_has_no_repair() -> None:
     done(state, commands.RunJob(KEY, again=run_id))
     end_attempts(state)
     assert [repair_of_ended_run(state, each) for each in (run_id, "99/1")] == [None, None]
+
+
+def test_a_lost_run_that_has_reported_its_success_is_not_repeated_and_hides_no_older_slot() -> None:
+    state = with_job("a", "b", guarantee=Guarantee.AT_MOST_ONCE)
+    (failed,) = run_slots(state, "x")
+    fired(state, NOW + 2 * SECOND)
+    run = only_run(state)
+    done(state, started(run))
+    done(state, ExpireSession(attempt_of(run).member, 1))
+    assert repair(state) == backfill(1, 2)
+    apply(state, finished(run), state.now_ms)
+    assert (repair(state), repair_of_ended_run(state, run.id)) == (RetryRun(KEY, failed), Look(run=run.id))
