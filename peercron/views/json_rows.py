@@ -35,6 +35,7 @@ from peercron.views.shard_summaries import (
     is_cut_off,
     shard_rows,
     shard_summary,
+    with_late_result,
 )
 
 if TYPE_CHECKING:
@@ -100,9 +101,9 @@ def run_view(state: ClusterState, run: Run) -> RunView:
 
 
 def _reason(state: ClusterState, run: Run) -> str:
-    """Return the run's reason. If the run has a disconnected attempt or waits for one, the reason also says so."""
+    """Return the run's reason. It also names a disconnected attempt that holds the run up, and a late result."""
     cause = disconnection(state, run) if run.state in LIVE_RUN_STATES else ""
-    return "; ".join(filter(None, (words(run.reason), cause)))
+    return with_late_result("; ".join(filter(None, (words(run.reason), cause))), run.attempts)
 
 
 def _payload_view(state: ClusterState, run: Run) -> PayloadView | None:
@@ -166,7 +167,7 @@ def shard_view(state: ClusterState, run: Run, row: ShardRow) -> ShardView:
         "n": row.n,
         "node": name_of(state, row.member),
         "state": row.state.value,
-        "reason": _reason(state, live) if live is not None else words(row.reason),
+        "reason": _reason(state, live) if live is not None else with_late_result(words(row.reason), row.attempts),
         "reason_code": outcome_code(row.state, row.reason),
         "attempt": _attempt_view(state, last) if last is not None else None,
     }
