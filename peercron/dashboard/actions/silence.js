@@ -12,8 +12,12 @@ import { forEach, jobsText } from "./several.js";
 export function silence(subjects) {
   /** @type {string | null} */
   let until = null;
+  // Undo would also end a silence that was there before.
+  let hadSilence = false;
   const silenceAll = forEach(subjects, async (pattern, /** @type {import("../parts/dialog.js").Values} */ values) => {
-    ({ until } = await write("/v1/alerts:silence", { pattern, duration: durationOf(values), why: values.why.trim() }));
+    const answer = await write("/v1/alerts:silence", { pattern, duration: durationOf(values), why: values.why.trim() });
+    if (!until || (answer.until && answer.until < until)) until = answer.until;
+    hadSilence ||= Boolean(answer.earlier_until);
   });
   return ask({
     title: `Silence ${jobsText(subjects)}?`,
@@ -24,7 +28,7 @@ export function silence(subjects) {
     async submit(values, closed) {
       endOf(values);
       await silenceAll(values, closed);
-      return [`Silenced ${jobsText(subjects)} until `, time(until), undoLink(() => endSilence(subjects))];
+      return [`Silenced ${jobsText(subjects)} until `, time(until), !hadSilence && undoLink(() => endSilence(subjects))];
     },
   });
 }

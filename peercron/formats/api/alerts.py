@@ -70,7 +70,7 @@ class SilenceView(TypedDict):
 class SilenceBody(JsonObject):
     """A silence to begin or to end.
 
-    duration: how long the silence lasts; 0s ends it now
+    duration: how long the silence lasts; 0s ends it now; a longer silence of the same pattern stays as it is
     """
 
     pattern: str
@@ -82,10 +82,12 @@ class SilenceSet(TypedDict):
     """A silence that has begun or ended.
 
     until: end of the silence; null: it has ended
+    earlier_until: end of the silence that the pattern had before; missing: it had none
     """
 
     pattern: str
     until: Instant | None
+    earlier_until: NotRequired[Instant]
 
 
 class AlertList(TypedDict):

@@ -38,6 +38,13 @@ def test_open_problems_are_listed_with_silences(shell: Shell) -> None:
     assert shell.ok("alert", "silence", "back*", "--for", "0s") == "no longer silent: back*\n"
 
 
+def test_a_second_silence_says_that_the_longer_one_stays(shell: Shell) -> None:
+    first = shell.json("alert", "silence", "backup", "--for", "7d")
+    assert shell.json("alert", "silence", "backup") == first | {"earlier_until": first["until"]}
+    assert "its longer silence stays" in shell.ok("alert", "silence", "backup")
+    assert "stays" not in shell.ok("alert", "silence", "backup", "--for", "8d")
+
+
 def test_silence_and_route_print_their_result_for_programs(shell: Shell) -> None:
     shell.ok("channel", "set", "ops", "command", "true")
     assert shell.json("alert", "route", "cluster", "ops") == {"channels": ["ops"]}

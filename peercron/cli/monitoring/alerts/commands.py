@@ -91,6 +91,8 @@ def silence(pattern: str, for_: float, why: str) -> None:
     until = answer["until"]
     state = f"silent until {instant_in_words(until, options)}" if until else "no longer silent"
     print_message(options, f"{state}: {pattern}")
+    if until and until == answer.get("earlier_until"):
+        print_message(options, "its longer silence stays; to shorten it, first end it with --for 0s")
 
 
 @alert.command()

@@ -88,8 +88,13 @@ async def silence_alerts(request: web.Request, body: api.SilenceBody) -> api.Sil
 
     `pattern` selects them by name; * stands for any text. A `duration` of 0s ends the silence.
     """
+    node = node_of(request)
+    earlier = node.state.silences.get(body.pattern)
     done = await commit(request, SilenceAlerts(body.pattern, millis(body.duration), body.why))
-    return {"pattern": body.pattern, "until": instant(int(done.value or 0) or None)}
+    answer: api.SilenceSet = {"pattern": body.pattern, "until": instant(int(done.value or 0) or None)}
+    if earlier is not None and earlier.until_ms > node.state.now_ms:
+        answer["earlier_until"] = instant(earlier.until_ms)
+    return answer
 
 
 @serves(api.ROUTE)
