@@ -87,7 +87,7 @@ def _played(line: str, sequences: list[str] | None = None) -> str:
     return screen.text()
 
 
-def rows_from_end(output: str) -> Iterator[str]:
+def _rows_from_end(output: str) -> Iterator[str]:
     """Yield the rows that an output shows, from the last to the first. Blank ones are left out."""
     for line in reversed(output.split("\n")):
         yield from (row for row in reversed(shown_line(line).split("\n")) if row.strip())
@@ -99,16 +99,7 @@ def last_shown_line(output: str) -> str:
     >>> last_shown_line("start\n\x1b[1;31mFATAL\x1b[0m disk full\r\n\x1b[?25h\n")
     'FATAL disk full'
     """
-    return next(rows_from_end(output), "").strip()
-
-
-def last_unindented_line(output: str) -> str:
-    r"""Return the last line that is not indented, because the frames of a stack trace are. If all are, the last one.
-
-    >>> last_unindented_line("start\njava.io.IOException: disk full\n\tat Main.run(Main.java:7)\n\n")
-    'java.io.IOException: disk full'
-    """
-    return next((row for row in rows_from_end(output) if not row[0].isspace()), "").strip() or last_shown_line(output)
+    return next(_rows_from_end(output), "").strip()
 
 
 def _columns_of(character: str) -> int:

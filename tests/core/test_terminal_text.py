@@ -6,7 +6,6 @@ from peercron.core.terminal_text import (
     COLUMNS_MAX,
     coloured_line,
     last_shown_line,
-    last_unindented_line,
     printed_text,
     shown_line,
 )
@@ -22,11 +21,7 @@ OUTPUTS = [
 
 @pytest.mark.parametrize("output", OUTPUTS)
 def test_the_error_line_has_no_sequences_and_nothing_that_was_overwritten(output):
-    assert last_shown_line(output) == last_unindented_line(output) == "FATAL disk full"
-
-
-def test_a_coloured_frame_of_a_stack_trace_counts_as_indented():
-    assert last_unindented_line("Error: no\n\x1b[90m    at main (a.js:1)\x1b[39m\n") == "Error: no"
+    assert last_shown_line(output) == "FATAL disk full"
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple, cast
 
+from peercron.core.error_lines import find_error_line
 from peercron.core.model.task_kinds import ClassTask
 from peercron.execution.constants import (
     CLASS_PROCESS_MODULES_MAX,
@@ -245,7 +246,7 @@ class ClassProcessPool:
         """Delay the next class process. This one probably died while importing a module, as the next one would."""
         if self._pause_timer is not None or not self._modules:
             return
-        tail = message["output_tail"].strip().rpartition("\n")[2]
+        tail = find_error_line(message["output_tail"]).text
         log.warning("worker_died", extra={"reason": message["reason"], "output": tail, "pause_s": self._pause_s})
         self._pause_timer = asyncio.get_running_loop().call_later(self._pause_s, self._end_pause)
         self._pause_s = min(2 * self._pause_s, CLASS_PROCESS_PAUSE_S_MAX)

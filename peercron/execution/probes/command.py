@@ -1,4 +1,4 @@
-"""Runs the command of a health check. Returns its exit code and the last line of its output."""
+"""Runs the command of a health check. Returns its exit code and one line of its output."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache
 
+from peercron.core.error_lines import find_error_line
+from peercron.core.terminal_text import last_shown_line
 from peercron.execution.probes.limits import KILL_WAIT_S, OUTPUT_BYTES_MAX
 from peercron.system.host.open_files_limit import SOFT_AT_START
 
@@ -29,7 +31,7 @@ class _Tail(asyncio.Protocol):
 
 
 async def run_command(argv: Sequence[str]) -> tuple[int, str]:
-    """Run a command. Return its exit code and the last line of its output.
+    """Run a command. Return its exit code, and the error line of a failure or else the last line of its output.
 
     If a signal ended the command, the exit code is the negative number of the signal. Cancelling this call kills the
     command.
@@ -58,8 +60,8 @@ async def run_command(argv: Sequence[str]) -> tuple[int, str]:
         await asyncio.sleep(0)
     finally:
         pipe.close()
-    lines = tail.kept.decode("utf-8", "replace").strip().splitlines()
-    return code, lines[-1].strip() if lines else ""
+    output = tail.kept.decode("utf-8", "replace")
+    return code, find_error_line(output).text if code else last_shown_line(output)
 
 
 async def _start(argv: Sequence[str], output: int) -> asyncio.subprocess.Process:

@@ -8,7 +8,7 @@ from typing import Final
 PROBES_AT_ONCE_MAX: Final = 16
 #: Maximum number of threads that read files and the process table.
 THREADS_MAX: Final = 4
-#: How many bytes are kept from the end of a command's output. Operators see only the last line.
+#: How many bytes are kept from the end of a command's output. Operators see only one line.
 OUTPUT_BYTES_MAX: Final = 4_096
 #: Maximum size of a header of an HTTP response, and maximum number of headers.
 HEADER_BYTES_MAX: Final = 64 * 1024

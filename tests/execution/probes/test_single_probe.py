@@ -160,6 +160,8 @@ async def test_a_command_does_not_get_the_settings_of_the_node(monkeypatch: pyte
 async def test_a_large_output_does_not_block_the_command() -> None:
     script = f'{sys.executable} -c \'print("x" * 10**6); print("last")\''
     assert await look(CommandProbe(("/bin/sh", "-c", script))) == Result(True, "exit code 0: last")
+    script = "echo 'error: no lease'; echo bye; exit 2"
+    assert await look(CommandProbe(("/bin/sh", "-c", script))) == Result(False, "exit code 2: error: no lease")
 
 
 async def serve(status: int, port: int, tls: ssl.SSLContext | None = None) -> web.AppRunner:

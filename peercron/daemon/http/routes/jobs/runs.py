@@ -38,6 +38,7 @@ from peercron.formats.api.field_types import as_integer
 from peercron.node.cooperative_iteration import list_cooperatively
 from peercron.node.history_queries import find_old_run
 from peercron.views import json_rows
+from peercron.views.error_lines import FAILURES, error_line
 from peercron.views.history import run_of_row
 from peercron.views.problems.advice import repair_of_ended_run
 from peercron.views.problems.repairs import repair_view
@@ -114,7 +115,10 @@ async def get_run(request: web.Request, _: NoQuery) -> api.RunView:
     old = await find_old_run(node, run_id)
     if old is None:
         raise RunNotFound(run_id)
-    return json_rows.run_view(node.state, run_of_row(old))
+    view = json_rows.run_view(node.state, run_of_row(old))
+    if old.outcome in FAILURES and old.last_line:
+        view["error"] = error_line(old.last_line).text
+    return view
 
 
 @serves(api.LIST_SHARDS)

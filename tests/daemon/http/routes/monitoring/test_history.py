@@ -89,10 +89,13 @@ async def test_an_invalid_query_is_refused(site: Site) -> None:
 
 async def test_a_run_that_the_cluster_has_forgotten_can_be_read(site: Site) -> None:
     await history(site)
-    site.node.history.file.add([row(MONDAY), row(MONDAY, run_id="uid-a/m7", manual=True, outcome="failed")])
+    site.node.history.file.add(
+        [row(MONDAY), row(MONDAY, run_id="uid-a/m7", manual=True, outcome="failed", last_line="no disk")]
+    )
     for run_id, state in ((f"uid-a/{MONDAY}", "succeeded"), ("uid-a/m7", "failed")):
         found = (await site.get(f"/v1/runs/{run_id}")).json
         assert (found["id"], found["state"], found["job"], found["attempts"]) == (run_id, state, "default/a", [])
+    assert found["error"] == "no disk"
     assert (await site.get("/v1/runs/uid-a/m8")).status == 404
 
 
