@@ -97,8 +97,9 @@ def _name_in(command: Command) -> str:
             return ", ".join(command.channels)
         case CreateToken():  # its namespace limits the token, and is no part of the name
             return command.name
-    name = next((str(value) for field in _NAMES if (value := getattr(command, field, ""))), "")
-    return "/".join(filter(None, (getattr(command, "namespace", ""), name)))
+        case _:
+            name = next((str(value) for field in _NAMES if (value := getattr(command, field, ""))), "")
+            return "/".join(filter(None, (getattr(command, "namespace", ""), name)))
 
 
 @cache
