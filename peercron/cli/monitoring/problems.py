@@ -27,6 +27,7 @@ class ProblemRow(TypedDict):
     subject: str
     why: str
     command: str
+    recovered: bool
 
 
 COLUMNS: Final[tuple[Column[ProblemRow], ...]] = (
@@ -47,14 +48,16 @@ def fetch_problems(connection: Connection) -> Problems | None:
 
 
 def verdict_text(cluster: Status, problems: Problems | None) -> str:
-    """Return the verdict in words. If the node sends none, its members and workers decide."""
+    """Return the verdict in words. A node of release 0.4.0 sends none, so it is derived from the rest."""
     if cluster["leader"] is None:
         return VERDICTS["no_leader"]
     if not cluster.get("healthy"):
         return "degraded"
     if problems is not None and "verdict" in problems:
         return VERDICTS.get(problems["verdict"], problems["verdict"])
-    return "degraded" if "workers" in cluster and cluster["workers"]["counts"]["lost"] else "healthy"
+    if "workers" in cluster and cluster["workers"]["counts"]["lost"]:
+        return "degraded"
+    return VERDICTS["attention"] if problems is not None and problems["problems"] else "healthy"
 
 
 def why_text(reason: str, error_line: str) -> str:
@@ -69,22 +72,16 @@ def problem_rows(problems: Problems | None) -> list[ProblemRow]:
 
 
 def _rows_of(group: ProblemGroup) -> list[ProblemRow]:
-    kind, line = group["kind"], group["last_line"]
-    first = ProblemRow(
-        kind=kind, subject=group["subject"], why=why_text(group["reason"], line), command=group["command"]
-    )
-    others = group["jobs"][1:] if kind != "disconnected" else []
+    kind = "failed" if "flow" in group else group["kind"]  # the subject is the step that has failed
+
+    def row(subject: str, reason: str, command: str) -> ProblemRow:
+        why = why_text(reason, group["last_line"])
+        return ProblemRow(kind=kind, subject=subject, why=why, command=command, recovered="recovered" in group)
+
+    others = group["jobs"][1:] if kind != "disconnected" else ()
     return [
-        first,
-        *(
-            ProblemRow(
-                kind=kind,
-                subject=job["key"],
-                why=why_text(job["reason"], line),
-                command=repair["command"] if (repair := job.get("repair")) else "",
-            )
-            for job in others
-        ),
+        row(group["subject"], group["reason"], group["command"]),
+        *(row(job["key"], job["reason"], repair["command"] if (repair := job.get("repair")) else "") for job in others),
     ]
 
 

@@ -23,11 +23,13 @@ import pyte
 import pytest
 from rich.console import Console, RenderableType
 
+from peercron.cli.monitoring.problems import fetch_problems
 from peercron.cli.monitoring.top.command import OverviewSource
 from peercron.cli.monitoring.top.job_list import JobList, View
 from peercron.cli.monitoring.top.job_output import output_rows
 from peercron.cli.monitoring.top.screen import draw, draw_jobs, draw_to_fit
 from peercron.cli.options import Options
+from peercron.client import Connection
 from peercron.core.terminal_text import shown_line
 from peercron.errors import Unreachable
 from tests.cli.conftest import Shell
@@ -320,3 +322,21 @@ def test_a_low_terminal_gives_up_groups_of_workers_and_keeps_the_events(busy: Sh
         lines = drawn(draw_to_fit(("http://a:8400", seen), "", 80, height), 80)
         assert (len(lines) <= height, sum(line.startswith("group-") for line in lines)) == (True, shown)
         assert any(line.startswith("workers  2 of 2 online") for line in lines)
+
+
+@pytest.mark.parametrize("size", [(120, 40), (80, 40), (80, 24), (60, 20)])
+def test_problems_fit_the_screen_and_the_selected_job_has_its_error_line_and_its_repair(shell: Shell, size) -> None:
+    for name in "abcdef":
+        shell.ok("job", "add", name, "--shell", "true")
+        run_id = shell.json("job", "run", name)["id"]
+        shell.node_does(shell.node.finish_attempt(run_id, f"fatal: no {name}\ncleaning up", 1))
+    (width, height), latest = size, ("http://a:8400", overview(shell))
+    problems = fetch_problems(Connection((shell.url,), 10))
+    without, lines = (drawn(draw_to_fit(latest, "", *size, each), width) for each in (None, problems))
+    assert len(lines) <= max(height, len(without))
+    assert height < 40 or "failed a: exit code 1: fatal: no a" in lines
+    jobs = job_list(shell)
+    jobs.selected = "default/f"
+    lines = drawn(draw_jobs(latest, jobs, "", *size, problems), width)
+    assert ("needs attention" in lines[0], lines[-2].strip()) == (True, f"→ peercron run retry {run_id}")
+    assert width < 80 or any("fatal: no f" in line for line in lines)

@@ -113,7 +113,9 @@ def draw_jobs(
     if jobs.text:
         body: RenderableType = Group(*[_line(text) for text in jobs.text[jobs.line : jobs.line + room + 1]])
     else:
-        body = _job_table(jobs, parse_instant_ms(overview["at"]), room, width)
+        repair = _repair_of_selected(jobs, problems, width)
+        repair = repair if len(repair) < room else []
+        body = Group(_job_table(jobs, parse_instant_ms(overview["at"]), room - len(repair), width), *repair)
     search = f"search: {jobs.search}{'▏' if jobs.is_typing else ''}" if jobs.is_typing or jobs.search else ""
     hints = "↑↓ scroll  q back" if jobs.text else search or _hints(width)
     return Group(*head, Text(), body, _line(jobs.note or hints, style="dim" if not jobs.note else "bold"))
@@ -216,16 +218,29 @@ def _problems(problems: Problems | None, width: int, lines_max: int) -> list[Tex
     lines, shown = list[Text](), 0
     for row in problem_list.problem_rows(problems):
         head = f"{row['kind'].replace('_', ' ')} {short_name(row['subject'])}: "
-        why = _line(Text.assemble((printable(head), "bold red"), printable(row["why"])))
+        why = _line(
+            Text.assemble((printable(head), "yellow" if row["recovered"] else "bold red"), printable(row["why"]))
+        )
         more = [why if width else Text.assemble(why)]
-        command = printable(f"  → {row['command']}") if row["command"] else ""
-        more += [Text(part) for part in (wrap(command, width, 4) if width else [command]) if part]
+        more += _repair_lines(row, width)
         if len(lines) + len(more) + 2 > lines_max:
             break
         lines, shown = lines + more, shown + 1
     left_out = problem_list.left_out_text(problems, shown).removeprefix("and " * (not shown))
     lines += [_line(left_out.replace("more ", "") if not shown else left_out, "yellow")] if left_out else []
     return [*lines, Text()] if 0 < len(lines) < lines_max else []
+
+
+def _repair_lines(row: problem_list.ProblemRow, width: int) -> list[Text]:
+    command = printable(f"  → {row['command']}")
+    return [Text(part) for part in (wrap(command, width, 4) if width else [command])] if row["command"] else []
+
+
+def _repair_of_selected(jobs: JobList, problems: Problems | None, width: int) -> list[Text]:
+    """Draw the repair of the most urgent problem of the selected job."""
+    keys = [job["key"] for job in jobs.found[jobs.place() :][:1]]
+    row = next((row for row in problem_list.problem_rows(problems) if row["subject"] in keys), None)
+    return _repair_lines(row, width) if row is not None else []
 
 
 def _head(address: str, overview: Overview, width: int, problems: Problems | None) -> list[RenderableType]:
