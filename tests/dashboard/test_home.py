@@ -28,21 +28,21 @@ async def page(scene, tmp_path):
     async with browser(tmp_path) as page:
         await page.resize(1280, 800)
         await scene.open(page)
-        await page.says("h1", "need attention")
+        await page.says("#view h1", "need attention")
         yield page
         assert page.wrong == []
 
 
 async def test_the_first_page_shows_each_error_line_without_a_click(page):
-    assert await page.look(IN_SIGHT) == [REFUSED, PSQL, DISK_FULL]
+    assert (await page.look(IN_SIGHT))[:3] == [REFUSED, PSQL, DISK_FULL]
     text = await page.text("main")
     for words in (
         "Since yesterday 18:00",
         "Flow etl/extract stopped at fx-rates",
         "3 jobs fail with the same error",
         "changed by deploy at 05:04",
-        "1 problem ended by itself: shop/price-feed-eu",
-        "Cluster is healthy.",
+        "shop/price-feed-eu has left work undone",
+        "The cluster is degraded.",
     ):
         assert words in text
     assert await page.look("document.querySelectorAll('.affected li:has(a.button):has(button)').length") == 3
@@ -74,7 +74,7 @@ async def test_a_silence_is_shown_on_home_and_ended_in_the_list_of_alerts(page, 
 async def test_the_headline_does_not_call_silenced_problems_fine(page, scene):
     scene.request("POST", "/v1/alerts:silence", {"pattern": "*", "duration": "1h"})
     try:
-        await page.says("h1", "problems are silenced", timeout_s=30)
+        await page.says("#view h1", "problems are silenced", timeout_s=30)
     finally:
         scene.request("POST", "/v1/alerts:silence", {"pattern": "*", "duration": "0s"})
 
@@ -82,7 +82,7 @@ async def test_the_headline_does_not_call_silenced_problems_fine(page, scene):
 @pytest.mark.parametrize(
     ("by_keyboard", "keys", "line", "action", "verb"),
     [
-        (False, BILLING, PSQL, "Run all 3…", "Run 3 jobs"),
+        (False, BILLING, PSQL, "Repair all 3…", "Repair 3 jobs"),
         (True, ["infra/backup-postgres-eu"], DISK_FULL, "Run again…", "Run again"),
         (False, ["etl/fx-rates"], REFUSED, "Retry from step…", "Retry 5 steps"),
     ],

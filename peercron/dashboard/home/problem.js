@@ -61,6 +61,7 @@ function details({ kind, since, last, reason, last_line, flow, change, jobs: [jo
   const start = ["Since ", time(since, { day: toMs(since) < new Date(now()).setHours(0, 0, 0, 0) })];
   const changed = change && ["changed ", change.by && ["by ", h("b", {}, change.by), " "], "at ", time(change.at)];
   const why = (!last_line || recovered || job?.outcome !== "failed") && reason;
+  if (kind === "disconnected") return [start, "if the host is off, confirm that to move them now"];
   if (kind === "long" && job?.outcome === "running" && job.started_at) {
     const usual = job.usual_ms !== undefined && `usually ${roughDuration(job.usual_ms)}`;
     return [`Running for ${roughDuration(now() - toMs(job.started_at))}`, usual];
@@ -73,7 +74,7 @@ function details({ kind, since, last, reason, last_line, flow, change, jobs: [jo
         flow.skipped > 0 && `${counted(flow.skipped, "later step")} skipped`,
       ]
     : [
-        job.count > 1 && counted(job.count, "time"),
+        job.count > 1 && job.count !== job.open_slots && counted(job.count, "time"),
         (job.open_slots ?? 0) > 1 && `${counted(job.open_slots ?? 0, "slot")} undone`,
         job.last_success && ["last success ", time(job.last_success, { day: true })],
       ];
@@ -132,12 +133,7 @@ function singleActions(problem) {
 function groupActions(problem, allJobs) {
   const keys = async () =>
     problem.kind === "disconnected" ? [problem.subject] : (await allJobs(problem))?.map(({ key }) => key);
-  return [
-    changeLink(problem),
-    repairButton(problem.change?.repair),
-    repairAllButton(problem, () => allJobs(problem)),
-    silenceButton(problem, keys),
-  ];
+  return [changeLink(problem), repairAllButton(problem, () => allJobs(problem)), silenceButton(problem, keys)];
 }
 
 /** @param {Group} problem */

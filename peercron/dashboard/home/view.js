@@ -102,11 +102,11 @@ export function homeView() {
 /** @param {Data} data */
 function draw({ found, activity }) {
   const { name, from } = period();
-  const { state, sentence, details } = health();
+  const { state, word, sentence, details } = health();
   const since = () => ["Since ", time(from, { day: true })];
   const meta = [
     h("span", { class: "desk-only" }, h("span", {}, dotted(since(), countsText(found)))),
-    h("span", { class: "phone-only" }, h("span", {}, dotted(since(), sentence))),
+    h("span", { class: "phone-only" }, h("span", {}, dotted(since(), `cluster ${word}`))),
   ];
   const periods = segments("Period", PERIODS, name, (period) => live.setParams({ period }), "desk-only");
   const chart = chartCard(activity, name === "7d" ? "Last 7 days" : "Last 24 hours", name ? undefined : from);
@@ -133,8 +133,8 @@ function draw({ found, activity }) {
 
 /** Return why not all is well although no problem is open, or "" if all is. @param {Api.Problems} found */
 function reservation({ silenced, recovered, history_error }) {
-  const { isUp, sentence } = health();
-  if (!isUp) return sentence;
+  const { isUp, word, sentence } = health();
+  if (!isUp && !(word === "degraded" && silenced)) return sentence;
   if (live.status?.paused) return "All schedules are paused";
   if (live.viewProblem) return "This page is not up to date";
   if (silenced) return `${counted(silenced, "problem is", "problems are")} silenced`;

@@ -152,7 +152,7 @@ function mainPane(data, log) {
   const { not_before, finished_at, reason, state } = run;
   const [away] = disconnected(data);
   const remark = dotted(
-    reason !== attempt?.reason && capitalized(reason),
+    !away && reason !== attempt?.reason && capitalized(reason),
     !finished_at && not_before && toMs(not_before) > now() && ["Not before ", time(not_before)],
     away && [
       `${away.node} does not answer, and the attempt may still run there. It moves at `,

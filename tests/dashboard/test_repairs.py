@@ -1,0 +1,106 @@
+"""Home offers the repair that the node names, and the node accepts it. With a real node and real workers."""
+
+import signal
+from urllib.parse import quote
+
+import pytest
+
+from tests.dashboard.browser import browser
+from tests.dashboard.inspection import barriers, layout_faults
+from tests.dashboard.scene import sign_in
+from tests.dashboard.steps import IN_A_BROWSER, confirm, go, open_on
+from tests.system.processes import entries, wait_for
+from tests.system.worker_processes import fleet_in, wait_connected
+
+pytestmark = IN_A_BROWSER
+
+#: A worker is lost after its lease, and Home reads the problems every few seconds.
+SHOWN_S = 90
+
+
+@pytest.fixture
+def fleet(tmp_path):
+    with fleet_in(tmp_path) as running:
+        yield running
+
+
+@pytest.fixture
+async def page(fleet, tmp_path):
+    token = fleet.request("POST", "/v1/tokens", {"name": "ops", "scopes": ["admin"]})["token"]
+    async with browser(tmp_path / "browser") as opened:
+        await sign_in(opened, "Europe/Berlin", token)
+        await open_on(opened, fleet.cluster.nodes[0])
+        yield opened
+        assert opened.wrong == []
+
+
+def add_job(fleet, name, shell, **keys):
+    fleet.request("PUT", f"/v1/jobs/{name}", {"name": name, "shell": f"cd {fleet.folder}; {shell}", **keys})
+
+
+async def repair(page, label, verb):
+    await page.says(".problem > .actions", label, SHOWN_S)
+    await page.click(".problem > .actions button", label)
+    await confirm(page, verb)
+
+
+async def test_only_the_failed_shard_runs_again(fleet, page):
+    shell = "test $PEERCRON_SHARD_INDEX != 4 -o -e mended || exit 1; echo $PEERCRON_SHARD_INDEX >> done"
+    add_job(fleet, "patch", shell, webhook=True, mode="parallel", shards=6)
+    assert fleet.ended(fleet.start_run("patch"))["state"] == "failed"
+    (fleet.folder / "mended").touch()
+    await repair(page, "Retry failed shards…", "Run again")
+    await page.says("#view h1", "Nothing needs attention", SHOWN_S)
+    assert sorted((fleet.folder / "done").read_text().split()) == list("012345")
+
+
+async def test_the_dead_letter_of_a_queue_job_is_replayed(fleet, page):
+    fleet.request("PUT", "/v1/queues/default/mails", {"max_attempts": 1})
+    add_job(fleet, "mail", "test -e mended && echo sent >> done", queue="mails")
+    fleet.request("POST", "/v1/queues/default/mails/items", {"payload": "a"})
+    await page.says(".problem > .actions", "Replay dead letters…", SHOWN_S)
+    assert "Run again" not in await page.text("main")
+    (fleet.folder / "mended").touch()
+    await repair(page, "Replay dead letters…", "Replay")
+    await page.says("#view h1", "Nothing needs attention", SHOWN_S)
+    assert (fleet.folder / "done").read_text() == "sent\n"
+
+
+async def test_after_a_restored_revision_the_failed_slots_are_backfilled(fleet, page):
+    def outcomes():
+        return [run["state"] for run in entries(fleet.request("GET", "/v1/jobs/bill/runs"))]
+
+    add_job(fleet, "bill", "echo $PEERCRON_SLOT >> done", every="1s", overlap="allow")
+    wait_for(lambda: "succeeded" in outcomes(), "a success")
+    add_job(fleet, "bill", "echo 'error: no such table'; exit 1", every="1s", overlap="allow")
+    wait_for(lambda: outcomes().count("failed") >= 3, "three failures")
+    await repair(page, "Restore…", "Restore as revision 3")
+    await page.says(".problem h3", "bill has left work undone", SHOWN_S)
+    assert "is over" not in await page.text("main")
+    await page.click(".problem > .actions button", "Backfill…")
+    await page.says("dialog", "slots will run")
+    await confirm(page, "Backfill")
+    await page.says("#view h1", "Nothing needs attention", SHOWN_S)
+    slots = (fleet.folder / "done").read_text().split()
+    assert len(slots) == len(set(slots))
+
+
+async def test_an_attempt_on_a_lost_worker_is_disconnected_until_its_host_is_confirmed_down(fleet, page):
+    worker = fleet.spawn("web-1")
+    wait_connected(worker)
+    fleet.add_job("export", shell="test $PEERCRON_ATTEMPT != 1 || exec sleep 200", webhook=True, lost_after="1h")
+    run_id = fleet.start_run("export")
+    wait_for(lambda: any(each["started_at"] for each in fleet.run(run_id)["attempts"]), "the start")
+    wait_connected(fleet.spawn("web-2"))
+    worker.signal(signal.SIGKILL)
+    await page.says(".problem > .actions", "Confirm down…", SHOWN_S)
+    await page.says("main", "The cluster is degraded.")
+    await page.says("main", "Disconnected ·")
+    assert (await barriers(page), await layout_faults(page)) == ([], [])
+    await go(page, f"#/run/{quote(run_id, safe='')}", "export")
+    await page.says("#view > .head .badge", "Disconnected")
+    assert (await barriers(page), await layout_faults(page)) == ([], [])
+    await page.click(".remark button", "Confirm down…")
+    await confirm(page, "Confirm down")
+    await page.says("#view > .head .badge", "Succeeded", SHOWN_S)
+    assert [each["node"] for each in fleet.run(run_id)["attempts"]] == ["web-1", "web-2"]
