@@ -11,14 +11,12 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.expectations import long_runs
 from peercron.core.schedule.slots import ScheduleError, mean_period_ms
-from peercron.daemon.overview.conditions import Unwell
-from peercron.daemon.overview.job_selection import select_jobs
-from peercron.daemon.overview.job_summaries import next_slot_of
+from peercron.daemon.overview.next_slots import soonest_slots
 from peercron.daemon.overview.running import COMPARED_MAX, oldest_running, usual_of
 from peercron.errors import Refused
 from peercron.formats.api import problems as api
 from peercron.formats.api.history import MissingTime
-from peercron.formats.api.overview import ComingSlot, FilterQuery, Order
+from peercron.formats.api.overview import ComingSlot
 from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively
 from peercron.node.history.failed_slots import Usual
 from peercron.node.history.queries import Window, count_outcomes
@@ -106,11 +104,10 @@ def _running_view(state: ClusterState, run: Run, usual: Usual | None, now_ms: in
 
 async def _next_slots(state: ClusterState, now_ms: int) -> tuple[list[ComingSlot], int]:
     """Return the next slots, and the number of frequent jobs left out. Frequent jobs fill a list that is too short."""
-    selection = await select_jobs(state, FilterQuery(order=Order.NEXT), Unwell(), now_ms)
     rare: list[tuple[int, str]] = []
     frequent: list[tuple[int, str]] = []
-    async for job in iterate_cooperatively(filter(None, map(state.jobs.get, selection.in_order()))):
-        if len(rare) == NEXT_NAMED or (at_ms := next_slot_of(state, job, now_ms)) is None:
+    async for at_ms, job in iterate_cooperatively(await soonest_slots(state, now_ms)):
+        if len(rare) == NEXT_NAMED:
             break
         (frequent if _is_frequent(job) else rare).append((at_ms, job.key))
     filling = frequent[: NEXT_NAMED - len(rare)]

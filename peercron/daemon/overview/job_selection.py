@@ -16,7 +16,8 @@ from peercron.core.queries.packed_runs import decided_ms_of, has_outcome
 from peercron.core.queries.runs import duration_of_last_run
 from peercron.daemon.overview.conditions import Unwell, conditions_of
 from peercron.daemon.overview.job_search import matcher
-from peercron.daemon.overview.job_summaries import RECENT, next_slot_of
+from peercron.daemon.overview.job_summaries import RECENT
+from peercron.daemon.overview.next_slots import next_slot_of
 from peercron.formats.api.overview import Condition, FilterQuery, NamespaceCounts, Order
 from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively
 

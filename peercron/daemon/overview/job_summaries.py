@@ -9,17 +9,16 @@ from typing import Final, cast
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LedgerEntry, RunState
-from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask, ClassTask, CommandTask, HttpTask, Task
 from peercron.core.queries.runs import duration_of_last_run, last_entry, live_runs
 from peercron.core.reasons import words
 from peercron.core.schedule.in_words import schedule_in_words
-from peercron.core.schedule.slots import next_slot
 from peercron.daemon.overview.conditions import Unwell, conditions_of, last_error_line
+from peercron.daemon.overview.next_slots import next_slot_of
 from peercron.formats.api import overview as api
 from peercron.formats.jobspec.triggers import render_trigger
 from peercron.system.text.credentials import shown_address
-from peercron.views.json_rows import instant, pause_view, upcoming_slot
+from peercron.views.json_rows import instant, pause_view
 from peercron.views.long_runs import started_ms
 from peercron.views.recent_slots import recent_slots
 
@@ -62,16 +61,6 @@ def summary_of(state: ClusterState, job: Job, now_ms: int, unwell: Unwell, slots
     if slots:
         summary["slots"] = recent_slots(state, job.uid, slots)
     return summary
-
-
-def next_slot_of(state: ClusterState, job: Job, now_ms: int) -> int | None:
-    """Return the next slot of a job, or None if it has none or is paused."""
-    if job.paused or state.paused:
-        return None
-    # The leader computes the next slot of most jobs. For a job that runs without a leader, compute the slot here.
-    if is_leaderless(job.definition):
-        return next_slot(job.definition.trigger, now_ms, job.uid)
-    return upcoming_slot(state, job)
 
 
 def _settings(job: Job) -> api.JobSettings:

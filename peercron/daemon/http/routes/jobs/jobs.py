@@ -28,7 +28,7 @@ from peercron.core.reconciler.slice_mode import guard_band_conflict
 from peercron.core.schedule.calendars import schedule_of
 from peercron.core.schedule.in_words import schedule_in_words
 from peercron.core.schedule.moved_slots import origins_of, skipped_slots
-from peercron.core.schedule.slots import next_slot, slots_after
+from peercron.core.schedule.slots import slots_after
 from peercron.core.schedule.zones import zone_named
 from peercron.daemon.http.auth import caller_of
 from peercron.daemon.http.body_fields import json_body
@@ -46,6 +46,7 @@ from peercron.daemon.http.response import encoded_list, revision_etag
 from peercron.daemon.http.routes.jobs.runs import started_run
 from peercron.daemon.http.routes.monitoring.status import end_of_pause
 from peercron.daemon.overview.job_preview import preview
+from peercron.daemon.overview.next_slots import next_slot_of
 from peercron.errors import ConfigError, JobNotFound, Problem
 from peercron.formats.api import jobs as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
@@ -135,9 +136,8 @@ def _job_view_with_next_slot(request: web.Request, job: Job) -> api.JobView:
     For a job that runs without a leader, the state has no next slot, so this node computes it from its own clock.
     """
     view = job_view(node_of(request).state, job)
-    if is_leaderless(job.definition) and not job.paused:
-        now_ms = request.app[CLOCK].wall_ms()
-        view["next"] = json_rows.instant(next_slot(job.definition.trigger, now_ms, job.uid))
+    if is_leaderless(job.definition):
+        view["next"] = json_rows.instant(next_slot_of(node_of(request).state, job, request.app[CLOCK].wall_ms()))
     return view
 
 

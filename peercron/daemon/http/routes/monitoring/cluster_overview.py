@@ -9,6 +9,7 @@ from typing import Final
 
 from aiohttp import web
 
+from peercron.clock import Clock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.queries.disconnected_attempts import is_disconnected
 from peercron.core.queries.member_names_and_sessions import name_of
@@ -24,12 +25,12 @@ from peercron.daemon.http.routes.monitoring.events import event_view
 from peercron.daemon.http.routes.monitoring.status import status_with_workers
 from peercron.daemon.overview.activity import activity_since, fitting_step_ms
 from peercron.daemon.overview.navigation import navigation_of
+from peercron.daemon.overview.next_slots import soonest_slots
 from peercron.daemon.overview.problem_views import problems_view
 from peercron.formats.api import overview as api
 from peercron.formats.api import problems as problems_api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
-from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.views import json_rows as views
 
 #: Finding the next slots means a search through all jobs, so its result is reused for this time.
@@ -37,21 +38,20 @@ NEXT_SLOTS_REUSED_S: Final = 1.0
 
 
 class NextSlots:
-    """The jobs that run next, for the overview. Requests within NEXT_SLOTS_REUSED_S share the result of one search.
-
-    Leaderless jobs (see `is_leaderless`) are left out, because the cluster state does not have their next slots.
-    """
+    """The jobs that run next, for the overview. Requests within NEXT_SLOTS_REUSED_S share the result of one search."""
 
     def __init__(self) -> None:
         self._slots: list[tuple[int, str]] = []
         self._valid_until_s = float("-inf")
         self._searching = asyncio.Lock()
 
-    async def soonest(self, state: ClusterState, now_s: float) -> list[tuple[int, str]]:
+    async def soonest(self, state: ClusterState, clock: Clock) -> list[tuple[int, str]]:
         """Return (UTC ms of the next slot, job key) of the jobs that run next, the soonest first, at most ROWS_MAX."""
+        now_s = clock.monotonic()
         async with self._searching:  # a request that comes during the search waits for its result
             if now_s >= self._valid_until_s:
-                self._slots = await _soonest_slots(state)
+                found = await soonest_slots(state, clock.wall_ms())
+                self._slots = [(at_ms, job.key) for at_ms, job in islice(found, api.ROWS_MAX)]
                 self._valid_until_s = now_s + NEXT_SLOTS_REUSED_S
             return self._slots
 
@@ -67,7 +67,7 @@ async def overview(request: web.Request, query: api.OverviewQuery) -> api.Overvi
     """
     limit = query.limit
     state = await fresh_state(request)
-    slots = await request.app[NEXT_SLOTS].soonest(state, request.app[CLOCK].monotonic())
+    slots = await request.app[NEXT_SLOTS].soonest(state, request.app[CLOCK])
     return {
         "at": views.instant(request.app[CLOCK].wall_ms()),
         "status": status_with_workers(node_of(request)),
@@ -119,21 +119,6 @@ async def activity(request: web.Request, query: problems_api.ActivityQuery) -> w
         raise BadRequest("query.step", f"must divide the period into at most {problems_api.STEPS_MAX} steps")
     found = await reused(request, lambda: activity_since(node_of(request), since_ms, until_ms, step_ms))
     return polled_response(request, found)
-
-
-async def _soonest_slots(state: ClusterState) -> list[tuple[int, str]]:
-    if state.paused:
-        return []
-    soonest: list[tuple[int, str]] = []  # a heap of (negative instant, key), so that the latest slot is on top
-    async for uid in iterate_cooperatively(list(state.cursors)):
-        job = state.jobs.get(uid)
-        if job is None or job.paused or (at_ms := state.cursors[uid].next_ms) is None or at_ms < 0:
-            continue
-        if len(soonest) < api.ROWS_MAX:
-            heapq.heappush(soonest, (-at_ms, job.key))
-        elif -at_ms > soonest[0][0]:
-            heapq.heapreplace(soonest, (-at_ms, job.key))
-    return sorted((-negative_ms, key) for negative_ms, key in soonest)
 
 
 def _counts(state: ClusterState) -> api.Counts:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
@@ -58,14 +59,14 @@ async def test_a_request_during_the_search_for_the_next_slots_waits_for_its_resu
 ) -> None:
     searches, found = list[None](), asyncio.Event()
 
-    async def search(_: object) -> list[tuple[int, str]]:
+    async def search(*_: object) -> list[tuple[int, object]]:
         searches.append(None)
         await found.wait()
-        return [(NOW_MS, "default/a")]
+        return [(NOW_MS, SimpleNamespace(key="default/a"))]
 
-    monkeypatch.setattr(cluster_overview, "_soonest_slots", search)
+    monkeypatch.setattr(cluster_overview, "soonest_slots", search)
     slots = cluster_overview.NextSlots()
-    requests = [asyncio.ensure_future(slots.soonest(site.node.state, 0.0)) for _ in range(2)]
+    requests = [asyncio.ensure_future(slots.soonest(site.node.state, site.clock)) for _ in range(2)]
     await asyncio.sleep(0)
     found.set()
     assert await asyncio.gather(*requests) == [[(NOW_MS, "default/a")]] * 2
@@ -100,3 +101,22 @@ async def test_the_overview_works_without_a_leader(site: Site) -> None:
     site.node.has_leader = False
     assert (await site.get("/v1/overview")).status == 503
     assert (await site.get("/v1/overview?consistency=stale")).json["status"]["leader"] is None
+
+
+async def test_all_lists_agree_on_the_next_slots(site: Site) -> None:
+    """A calendar excludes today, and the state has no next slot of a job in mode slice."""
+    await site.ask("PUT", "/v1/calendars/free", {"days": ["2027-01-15"]})
+    await site.put_job("rests", every="1h", calendar={"exclude": ["free"]})
+    coming(site, "rests", NOW_MS + 3_600_000)
+    await site.put_job("sliced", every="1h", mode="slice", slice="2h")
+    expected = [
+        {"job": "default/sliced", "at": "2027-01-15T09:00:00.000Z"},
+        {"job": "default/rests", "at": "2027-01-16T00:00:00.000Z"},
+    ]
+    assert (await site.get("/v1/overview")).json["coming"] == expected
+    assert (await site.get("/v1/overview/activity")).json["next"] == expected
+    assert [{"job": row["key"], "at": row["next"]} for row in (await site.get("/v1/jobs")).json["jobs"]] == expected[
+        ::-1
+    ]
+    await site.ask("POST", "/v1/cluster:pause")
+    assert (await site.get("/v1/jobs/sliced")).json["next"] is None
