@@ -90,7 +90,7 @@ def _print_findings(options: Options, findings: list[FindingView]) -> None:
         click.echo(styled + text.removeprefix(severity), color=uses_colors(options))
         if error := finding.get("last_line"):
             print_message(options, f"          {plain_reason(error)}")
-        print_message(options, f"          → {finding['advice']}")
+        print_message(options, f"          → {in_zone(finding['advice'])}")
 
 
 def _count(findings: list[FindingView]) -> str:

@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from peercron.cli import instant_options
 from peercron.cli.errors import DEGRADED, OK
+from peercron.cli.instant_options import instant_text, since_option
 from peercron.cli.monitoring.history.ended_runs import print_missing
-from peercron.cli.monitoring.history.since_option import instant_text, local_now, since_option
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import Column, in_zone, print_message, print_record, print_rows, print_table, short_name
 from peercron.cli.terminal.job_output import plain_reason
@@ -35,7 +36,7 @@ def report(since: str | None) -> int:
     other open problems. The last column suggests a command, if one can help.
     Exit codes: 0 fine, 5 something is wrong.
     """
-    options, now = options_of(), local_now()
+    options, now = options_of(), instant_options.now()
     answer: Report = options.get("/v1/report", since=since or instant_text(_yesterday_evening(now)))
     troubles = answer["troubles"]
     if options.for_people:
@@ -87,7 +88,8 @@ def _shared_errors(options: Options, since: str) -> list[str]:
 
 def _yesterday_evening(now: datetime) -> datetime:
     """Return 18:00 of yesterday in the time zone of this host, even if daylight saving time changed overnight."""
-    return datetime.combine(now.date() - timedelta(days=1), time(EVENING)).astimezone()
+    rules = zone_of_host().rules
+    return datetime.combine(now.astimezone(rules).date() - timedelta(days=1), time(EVENING), rules).astimezone(rules)
 
 
 def _summary(answer: Report, now: datetime) -> str:
@@ -105,7 +107,8 @@ def _summary(answer: Report, now: datetime) -> str:
 
 def _why(row: ReportTrouble) -> str:
     # The output of a job follows the reason of a failure, and must stay as it is.
-    why = row["why"] if row["what"] in ("failed", "flow", "flapping") else in_zone(row["why"])
+    reason, colon, output = row["why"].partition(": ")
+    why = in_zone(reason) + colon + output if row["what"] in ("failed", "flow", "flapping") else in_zone(row["why"])
     return f"{row['count']} times; the last: {why}" if row["count"] > 1 else why
 
 

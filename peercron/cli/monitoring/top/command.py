@@ -19,7 +19,7 @@ import click
 from peercron.cli.errors import OK
 from peercron.cli.monitoring.problems import fetch_problems
 from peercron.cli.options import Options, common, duration, options_of
-from peercron.cli.output import print_record, short_name, terminal_width, uses_colors
+from peercron.cli.output import in_zone, print_record, short_name, terminal_width, uses_colors
 from peercron.cli.route_paths import job_path, resource_path
 from peercron.cli.terminal.job_output import plain_reason
 from peercron.cli.terminal.lines import wrap
@@ -223,7 +223,8 @@ def _ask_cluster(options: Options, jobs: JobList, action: Action, console: Conso
         connection = options.connection()
         if action.verb == "why":
             explanation: Explanation = connection.request("GET", f"{path}/explain").json
-            why = [line for sentence in explanation["why"] for line in wrap(plain_reason(sentence), console.width)]
+            sentences = [in_zone(plain_reason(sentence)) for sentence in explanation["why"]]
+            why = [line for sentence in sentences for line in wrap(sentence, console.width)]
             jobs.text, jobs.line = output_rows([name, "", *why], console), 0
         elif action.verb == "log":
             run = next(row["last"]["run"] for row in jobs.rows if row["key"] == action.job and row["last"])

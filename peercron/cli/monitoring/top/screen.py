@@ -15,7 +15,7 @@ from peercron.cli.cluster.members import COLUMNS
 from peercron.cli.cluster.workers import GROUP_COLUMNS, counts_text
 from peercron.cli.monitoring import problems as problem_list
 from peercron.cli.monitoring.top.job_list import HELP, HINTS, LAST_HINTS, JobList, View, cells_of, is_failing
-from peercron.cli.output import Column, R, relative_time, short_duration, short_name, style_of
+from peercron.cli.output import Column, R, in_zone, relative_time, short_duration, short_name, style_of
 from peercron.cli.terminal.lines import width_of, wrap
 from peercron.cli.terminal.tables import Line, lay_out
 from peercron.cli.terminal.time_zones import zone_of_host
@@ -355,7 +355,8 @@ def _locks(at_ms: int) -> Sequence[Column[LockView]]:
 
 
 def _details(row: EventView) -> str:
-    return "  ".join(f"{key}={value}" for key, value in row.items() if key not in _HIDDEN_KEYS and value != "")
+    shown = {key: str(value) for key, value in row.items() if key not in _HIDDEN_KEYS and value != ""}
+    return "  ".join(f"{key}={in_zone(value)}" for key, value in shown.items())
 
 
 _EVENTS: Sequence[Column[EventView]] = (
