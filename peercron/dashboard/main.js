@@ -127,7 +127,8 @@ function drawView() {
 
 async function preloadViews() {
   // One after another, so that the requests of the open view need not wait.
-  for (const { load } of Object.values(VIEWS)) await load().catch(() => null);
+  // The browser remembers each script that has failed, so the first failure ends this.
+  for (const { load } of Object.values(VIEWS)) if (!(await load().catch(() => null))) return;
 }
 
 async function start() {

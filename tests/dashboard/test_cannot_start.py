@@ -88,6 +88,10 @@ async def test_an_expired_sign_in_is_named_and_the_draft_outlasts_it(proxy, page
     await page.open(f"{proxy.url}#/edit/report")
     await page.says(".checks", "The definition is valid")
     await page.fill("[name=timeout]", "1m")
+    # The page loads all views in the background. The browser would log each one that the proxy turns away.
+    await page.look(
+        "import('./ui/views.js').then(({ VIEWS }) => Promise.all(Object.values(VIEWS).map((v) => v.load())))"
+    )
     refresh = "import('./ui/lib/live.js').then(({ live }) => live.start())"
     for refusal in REFUSALS.values():
         proxy.refusal, proxy.refuses = refusal, lambda _: True
