@@ -75,7 +75,7 @@ async def test_the_output_of_real_programs_loses_nothing(cluster, page, tmp_path
     shell = f"""export TERM=xterm-256color; ls --hyperlink=always {tmp_path}/listed; echo FATAL disk full
         tput setaf 196; printf red; tput sgr0; printf ' plain '; tput setaf 27; echo blue; tput sgr0
         printf '10 %%\\r50 %%\\r100 %%\\n<img src=x onerror=alert(1)>\\n'
-        tput setaf 1; echo the cause; tput sgr0; exit 3"""
+        tput setaf 1; echo cleaning up; tput sgr0; exit 3"""
     await open_run(page, cluster.nodes[0], ended(cluster, "programs", shell))
     await page.says(".log", "End of the output · exit code 3")
     lines = [
@@ -84,14 +84,14 @@ async def test_the_output_of_real_programs_loses_nothing(cluster, page, tmp_path
         "red plain blue",
         "100 %",
         "<img src=x onerror=alert(1)>",
-        "the cause",
+        "cleaning up",
         "",
     ]
     assert await page.look(TEXTS) == lines
     assert [await page.text(each) for each in (".ansi-1", ".ansi-4", ".log .bad > span")] == [
         "red",
         "blue",
-        "the cause",
+        "FATAL disk full",
     ]
     await page.fill("[data-search]", "RED PL")
     await page.says(".log mark[aria-current]", "red pl")

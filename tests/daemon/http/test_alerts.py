@@ -291,7 +291,7 @@ async def test_the_error_of_a_run_that_the_state_has_dropped_comes_from_the_hist
     site.node.state.ended_runs.clear()
     site.clock.advance(GATHER_MS / 1_000)
     await send_due(AlertSender(site.node, site.clock, Outbox(site.session, MailSettings("", ""))))
-    assert "exit code 1\n  disk full\nmore: peercron run show " in (tmp_path / "sent").read_text()
+    assert "exit code 1\n  disk full\nrepair: peercron run retry " in (tmp_path / "sent").read_text()
 
 
 @pytest.mark.parametrize("target", ["htps://ann:hunter2@hooks.example/a", "ann:hunter2@hooks.example/a"])
