@@ -28,7 +28,8 @@ export function silence(subjects) {
     async submit(values, closed) {
       endOf(values);
       await silenceAll(values, closed);
-      return [`Silenced ${jobsText(subjects)} until `, time(until), !hadSilence && undoLink(() => endSilence(subjects))];
+      const undo = hadSilence ? [] : [undoLink(() => endSilence(subjects))];
+      return [`Silenced ${jobsText(subjects)} until `, time(until), ...undo];
     },
   });
 }
