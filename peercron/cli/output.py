@@ -284,7 +284,6 @@ _BAD = (
     "halted",
     "degraded",
     "no leader",
-    "workers lost",
 )
 _DIM = ("paused", "skipped", "cancelled", "unknown", "–")
 _CLICK_STYLES: Final[Mapping[str, Mapping[str, Any]]] = {
