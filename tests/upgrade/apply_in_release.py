@@ -10,10 +10,10 @@ from importlib import import_module
 from pathlib import Path
 
 import msgpack
+from peercron.wire.codec import unpack_proposal  # where the releases have it
 
 import peercron
 from peercron.core.apply import apply
-from peercron.wire.codec import unpack_proposal
 
 #: Version of a wheel -> the modules that have `ClusterState` and `digest`. Since 0.4.0, `digest` is in the tests.
 MODULES = {
