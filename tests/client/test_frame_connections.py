@@ -14,7 +14,6 @@ from peercron.client import Client
 from peercron.client import frame_connections as client_frames
 from peercron.client.blocking_connection import Answer
 from peercron.client.connection import SEPARATE_REQUESTS_MAX, AsyncConnection
-from peercron.client.frame_connections import FrameConnection
 from peercron.client.idempotency import STATUS
 from peercron.client.request_encoding import Request
 from peercron.core.commands.leases import ExpireLease
@@ -205,17 +204,12 @@ async def test_a_block_ends_before_its_release_is_committed(start_site: StartSit
             assert not releasing
 
 
-def hold_releases(site: Site, *, breaks: FrameConnection | None = None) -> asyncio.Event:
-    """Delay all lock releases at the node until the returned event is set. If `breaks` is given, each release instead
-    closes that connection and gets no answer.
-    """
+def hold_releases(site: Site) -> asyncio.Event:
+    """Delay all lock releases at the node until the returned event is set."""
     propose, commits = site.node.propose, asyncio.Event()
 
     async def held(command: Any, *asked: Any) -> Any:
         if isinstance(command, ReleaseLock) and not commits.is_set():
-            if breaks is not None:
-                asyncio.get_running_loop().call_later(0.02, breaks._socket._response.close)
-                await asyncio.sleep(60)
             await commits.wait()
         return await propose(command, *asked)
 
@@ -227,10 +221,11 @@ async def test_a_release_is_sent_again_if_its_connection_breaks(start_site: Star
     first, second = await start_site(), await start_site("n2")
     async with Client([first.url, second.url]) as client:
         connection = await frames_to(client, first)
-        hold_releases(first, breaks=connection)
+        hold_releases(first)
         async with client.lock("db", owner="me"):
             pass
         assert second.node.state.lock_grants["default/db"]
+        connection._socket._response.close()
         async with Client(second.url) as other, other.lock("db", owner="you", wait="5s") as lock:
             assert lock.held
 

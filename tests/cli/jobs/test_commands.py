@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import threading
 from pathlib import Path
@@ -281,9 +282,12 @@ def test_following_a_skipped_run_fails_at_once_with_its_reason(shell: Shell) -> 
     assert "skipped: run" in skipped.stderr
 
 
+# The alarm may interrupt the command while it opens a socket. The real process then exits, which closes it.
+@pytest.mark.filterwarnings("ignore:unclosed <socket:ResourceWarning")
 def test_follow_ends_with_exit_code_124_after_its_time_limit(shell: Shell) -> None:
     shell.ok("job", "add", "a", "--shell", "true")
     result = shell("job", "run", "a", "--follow", "--wait", "50ms")
+    gc.collect()
     assert result.exit_code == 124
     assert f"peercron run logs -f {run_in(shell)}" in result.stderr
 
