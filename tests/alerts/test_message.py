@@ -129,7 +129,12 @@ def test_a_lost_node_lists_the_runs_that_were_hit_and_what_became_of_them() -> N
 
 @pytest.mark.parametrize(
     ("output", "line"),
-    [("", ""), ("  only indented\n", "only indented"), ("a\nb\x1b[2J\n\n", "b"), ("x" * 300, "x" * 100 + "…" + "x" * 99)],
+    [
+        ("", ""),
+        ("  only indented\n", "only indented"),
+        ("a\nb\x1b[2J\n\n", "b"),
+        ("x" * 300, "x" * 100 + "…" + "x" * 99),
+    ],
 )
 def test_the_error_line_is_short_and_harmless(output: str, line: str) -> None:
     state, run = running()
