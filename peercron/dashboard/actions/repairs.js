@@ -26,10 +26,10 @@ import { forEach } from "./several.js";
  */
 
 /** @param {Repair} repair @param {boolean} hasShards */
-async function askToRetry({ run: id }, hasShards) {
+async function askToRetry({ run: id, alone }, hasShards) {
   /** @type {Api.RunView | null} */
   const run = await readForDialog(`/v1/runs/${part(id)}`);
-  return run && runAgain({ ...run, shard_summary: hasShards });
+  return run && runAgain({ ...run, shard_summary: hasShards }, alone);
 }
 
 /** @param {Repair} repair */
@@ -48,14 +48,14 @@ const KINDS = {
     scope: "run",
     ask: (repair) => askToRetry(repair, false),
     remark: () => "repeats its failed run",
-    send: ({ run }) => write(`/v1/runs/${part(run)}:retry`),
+    send: ({ run, alone }) => write(`/v1/runs/${part(run)}:retry`, { alone }),
   },
   retry_failed_parts: {
     label: "Retry failed shards…",
     scope: "run",
     ask: (repair) => askToRetry(repair, true),
     remark: () => "repeats the shards that did not succeed",
-    send: ({ run }) => write(`/v1/runs/${part(run)}:retry`, { failed: true }),
+    send: ({ run, alone }) => write(`/v1/runs/${part(run)}:retry`, { failed: true, alone }),
   },
   retry_flow: {
     label: "Retry from step…",

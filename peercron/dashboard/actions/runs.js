@@ -14,17 +14,17 @@ import { startedText } from "./jobs.js";
 const slotText = (run) =>
   run.scheduled_for ? `the slot of ${moment(run.scheduled_for, { day: true })}` : "the same slot";
 
-/** @param {Run} run */
-export function runAgain(run) {
+/** @param {Run} run @param {boolean} [alone] without the jobs that follow it */
+export function runAgain(run, alone) {
   const hasFailedShards = Boolean(run.shard_summary) && run.state !== "succeeded";
   return ask({
     title: `Run ${short(run.job)} again?`,
     text: `It runs once more for ${slotText(run)}.${run.state === "succeeded" ? " That run has succeeded, so its work is done twice." : ""}`,
     content: hasFailedShards && checkbox("Only where it did not succeed", { name: "failed", checked: true }),
     verb: "Run again",
-    command: ({ failed }) => `run retry ${quoted(run.id)}${failed ? " --failed" : ""}`,
+    command: ({ failed }) => `run retry ${quoted(run.id)}${failed ? " --failed" : ""}${alone ? " --alone" : ""}`,
     submit: async ({ failed }) =>
-      startedText(run.job, await write(`/v1/runs/${part(run.id)}:retry`, failed && { failed: true })),
+      startedText(run.job, await write(`/v1/runs/${part(run.id)}:retry`, { failed: Boolean(failed), alone })),
   });
 }
 
