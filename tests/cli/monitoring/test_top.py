@@ -34,6 +34,7 @@ from peercron.core.terminal_text import shown_line
 from peercron.errors import Unreachable
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING, REFUSING_TOO
+from tests.core.fleet import add_fleet, lose
 from tests.style.project_tools import ROOT
 
 SIZE = (110, 30)
@@ -340,3 +341,22 @@ def test_problems_fit_the_screen_and_the_selected_job_has_its_error_line_and_its
     lines = drawn(draw_jobs(latest, jobs, "", *size, problems), width)
     assert ("needs attention" in lines[0], lines[-2].strip()) == (True, f"→ peercron run retry {run_id}")
     assert width < 80 or any("fatal: no f" in line for line in lines)
+
+
+@pytest.mark.parametrize("size", [(120, 40), (80, 24), (60, 10)])
+def test_the_list_of_jobs_says_why_the_cluster_is_degraded(shell: Shell, size: tuple[int, int]) -> None:
+    async def lose_a_worker() -> None:
+        add_fleet(shell.node.state, 2)
+        lose(shell.node.state, [0])
+
+    shell.node_does(lose_a_worker())
+    for number in range(12):
+        shell.ok("job", "add", f"job-{number}", "--shell", "true")
+    shell.node_does(shell.node.finish_attempt(shell.json("job", "run", "job-3")["id"], "fatal: no disk", 1))
+    (width, height), latest = size, ("http://a:8400", overview(shell))
+    problems = fetch_problems(Connection((shell.url,), 10))
+    lines = drawn(draw_jobs(latest, job_list(shell), "", *size, problems), width)
+    assert len(lines) <= height
+    assert lines[1].startswith("workers lost web: 1 of 2 workers is lost")
+    assert height < 24 or lines[2] == "  → peercron worker list --group web --state lost"
+    assert sum("job-3" in line for line in lines) == 1

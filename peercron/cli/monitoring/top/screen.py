@@ -109,6 +109,7 @@ def draw_jobs(
     address, overview = latest
     head: list[RenderableType] = _head(address, overview, width, problems)[:1]
     head += [_line(f"no new data: {error}; retrying", "bold red")] if error else []
+    head += _problems_without_job(jobs, problems, width, height // 4) if not jobs.text else []
     room = max(1, height - len(head) - 3)
     if jobs.text:
         body: RenderableType = Group(*[_line(text) for text in jobs.text[jobs.line : jobs.line + room + 1]])
@@ -217,18 +218,33 @@ def _problems(problems: Problems | None, width: int, lines_max: int) -> list[Tex
     """Draw the most urgent problems in at most `lines_max` lines, with the error line and the repair of each."""
     lines, shown = list[Text](), 0
     for row in problem_list.problem_rows(problems):
-        head = f"{row['kind'].replace('_', ' ')} {short_name(row['subject'])}: "
-        why = _line(
-            Text.assemble((printable(head), "yellow" if row["recovered"] else "bold red"), printable(row["why"]))
-        )
-        more = [why if width else Text.assemble(why)]
-        more += _repair_lines(row, width)
+        more = _problem_lines(row, width)
         if len(lines) + len(more) + 2 > lines_max:
             break
         lines, shown = lines + more, shown + 1
     left_out = problem_list.left_out_text(problems, shown).removeprefix("and " * (not shown))
     lines += [_line(left_out.replace("more ", "") if not shown else left_out, "yellow")] if left_out else []
     return [*lines, Text()] if 0 < len(lines) < lines_max else []
+
+
+def _problems_without_job(jobs: JobList, problems: Problems | None, width: int, lines_max: int) -> list[Text]:
+    """Draw the problems that the list of jobs does not show, such as lost nodes, in at most `lines_max` lines."""
+    keys = {job["key"] for job in jobs.rows}
+    rows = [row for row in problem_list.problem_rows(problems) if row["subject"] not in keys]
+    lines = list[Text]()
+    for place, row in enumerate(rows):
+        more, left = _problem_lines(row, width), len(rows) - place
+        if len(lines) + len(more) + (left > 1) > lines_max:
+            last = _line(f"{counted(left, 'more problem' if place else 'problem')}: press tab", "yellow")
+            return [*lines, last if place or left > 1 else more[0]][:lines_max]
+        lines += more
+    return lines
+
+
+def _problem_lines(row: problem_list.ProblemRow, width: int) -> list[Text]:
+    head = f"{row['kind'].replace('_', ' ')} {short_name(row['subject'])}: "
+    why = _line(Text.assemble((printable(head), "yellow" if row["recovered"] else "bold red"), printable(row["why"])))
+    return [why if width else Text.assemble(why), *_repair_lines(row, width)]
 
 
 def _repair_lines(row: problem_list.ProblemRow, width: int) -> list[Text]:
