@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.runs import RunState
 from peercron.core.queries.history_rows import LAST_LINE_LENGTH_MAX
 from peercron.units import span
 from peercron.views.history import nodes_in_words
@@ -82,6 +83,6 @@ def running_lines(
     for run in filter(None, map(state.runs.get, run_ids)):
         since_ms = started_ms(state, run)
         took_ms, known = max(0, now_ms - since_ms), usual.get(run.job_key)
-        if took_ms >= LONG_MS_MIN:
+        if took_ms >= LONG_MS_MIN and (run.state is RunState.RUNNING or run.id in slow):
             why = f"for {span(took_ms)}" + (f", usually {span(known.median_ms)}" if known is not None else "")
             yield ReportLine("running", run.job_key, since_ms, why, Look(run=run.id), run.id in slow, run.id)

@@ -6,7 +6,8 @@ import pytest
 
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.alerts import Problem, ProblemKind
-from peercron.core.model.policies import Mode, Overlap
+from peercron.core.model.policies import Mode, Overlap, Retry
+from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.node.history.failed_slots import Usual
 from peercron.views.activity_report import ReportLine, running_lines
@@ -53,6 +54,15 @@ def test_runs_are_listed_after_a_minute_and_are_wrong_if_they_are_a_problem() ->
     ]
     (line,) = running_lines(state, state.runs, [run.id], {"default/job": Usual(HOUR, HOUR)}, NOW + 6 * HOUR)
     assert (line.is_wrong, line.why) == (True, "for 5h 59m, usually 1h 0m")
+
+
+def test_a_run_that_waits_for_its_next_attempt_is_not_listed_as_running() -> None:
+    state = cluster("a")
+    put(state, retry=Retry(1, base_ms=HOUR, cap_ms=HOUR))
+    fired(state, NOW + SECOND)
+    done(state, finished(only_run(state), AttemptState.FAILED, exit_code=1))
+    assert only_run(state).state == "queued"
+    assert list(running_lines(state, state.runs, (), {}, NOW + 2 * LONG_MS_MIN)) == []
 
 
 @pytest.mark.parametrize(("longest_ms", "limit_ms"), [(HOUR, LONG_FACTOR * HOUR), (1, LONG_MS_MIN)])
