@@ -93,7 +93,7 @@ def _advice(error: PeercronError, options: Options) -> str | None:
 
 
 def print_error(error: PeercronError, options: Options) -> None:
-    """Print an error and its advice to stderr. If the output format is JSON, print the error as JSON instead."""
+    """Print an error, its advice and its notes to stderr. If the output format is JSON, print the error as JSON."""
     if options.output in ("json", "jsonl"):
         problems = error.problems if isinstance(error, ConfigError) else ()
         errors = [{"path": problem.path, "message": problem.message} for problem in problems]
@@ -102,7 +102,7 @@ def print_error(error: PeercronError, options: Options) -> None:
         return
     for line in options.zone.sentences(error.message).splitlines():
         print_line(f"peercron: {line}", err=True)
-    if advice := _advice(error, options):
+    for advice in filter(None, [_advice(error, options), *getattr(error, "__notes__", ())]):
         click.echo(fitted(f"  {advice}", options, err=True, indent=2), err=True)
     if options.verbose and error.__cause__ is not None:
         print_line(f"  {type(error.__cause__).__name__}: {error.__cause__}", err=True)

@@ -124,6 +124,16 @@ def test_a_range_may_end_today_also_if_our_clock_is_ahead_but_not_tomorrow(
     assert (refused.exit_code, "must be in the past" in refused.stderr) == (2, True)
 
 
+def test_a_backfill_says_that_it_has_read_local_times_in_utc(night: Shell) -> None:
+    night.ok("job", "add", "hourly", "--every", "1h", *TRUE)
+    assert backfill(night, "2027-01-14 02:00", "2027-01-14 03:00", "hourly")[-1] == "2 slots in UTC would be run"
+    past_in_tokyo = ("--from", "2027-01-15 15:00", "--to", "2027-01-15 16:00")
+    refused = night("job", "backfill", "hourly", *past_in_tokyo, TZ="Asia/Tokyo")
+    assert refused.exit_code == 2
+    assert "the range is 2027-01-15 15:00:00 UTC to 2027-01-15 16:00:00 UTC" in refused.stderr
+    assert "write Asia/Tokyo after each time" in refused.stderr
+
+
 @pytest.mark.parametrize(
     ("words", "key", "instant"),
     [

@@ -17,7 +17,7 @@ from peercron.cli.instant_options import GivenTime, Time, instant_text, now, unt
 from peercron.cli.jobs.add import add
 from peercron.cli.jobs.edit import edit
 from peercron.cli.jobs.explain_and_simulate import explain, simulate
-from peercron.cli.jobs.job_zones import use_zone_of_job, zone_of
+from peercron.cli.jobs.job_zones import range_in_errors, use_zone_of_job, zone_of
 from peercron.cli.jobs.jobs_toml import apply, export, plan
 from peercron.cli.jobs.revisions import move, revisions, rollback
 from peercron.cli.jobs.runs import print_new_run, run_columns
@@ -39,6 +39,7 @@ from peercron.cli.output import (
 )
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import job_parameters, job_path
+from peercron.cli.terminal.time_zones import zone_of_host
 from peercron.errors import Refused
 from peercron.system.text.credentials import without_passwords
 from peercron.units import counted
@@ -339,7 +340,8 @@ def backfill(name: str, from_: GivenTime, to: GivenTime, dry_run: bool, force: b
     is_open = (end.is_day or not to.has_date) and end.first <= now()
     last = min(end.last, node_now) if is_open else end.last
     body = api.BackfillBody(from_=start, to=instant_text(last), dry_run=dry_run, force=force, at_once=at_once)
-    row = options.call(api.BACKFILL, body, job_parameters(name))
+    with range_in_errors(options, body.from_, body.to):
+        row = options.call(api.BACKFILL, body, job_parameters(name))
     if not options.for_people:
         print_record(options, row, (), name="job")
         return
@@ -347,7 +349,7 @@ def backfill(name: str, from_: GivenTime, to: GivenTime, dry_run: bool, force: b
         click.echo(options.zone.word(slot, "milliseconds"))
     result = "would be run" if dry_run else "will be run"
     left_out = f"; {len(row['left_out'])} left out (already succeeded or still active)" if row["left_out"] else ""
-    zone = f" in {options.zone.name}" if row["slots"] and options.zone.name != "UTC" else ""
+    zone = f" in {options.zone.name}" if row["slots"] and {options.zone.name, zone_of_host().name} != {"UTC"} else ""
     print_message(options, f"{counted(len(row['slots']), 'slot')}{zone} {result}{left_out}")
 
 

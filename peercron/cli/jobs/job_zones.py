@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from peercron.cli.instant_options import now
 from peercron.cli.options import Options
 from peercron.cli.route_paths import job_path
+from peercron.cli.terminal.time_zones import zone_of_host
+from peercron.errors import PeercronError
 
 if TYPE_CHECKING:
     from peercron.formats.api.jobs import JobView
@@ -28,3 +31,17 @@ def use_zone_of_job(options: Options, name: str) -> datetime:
     with suppress(ValueError):
         return min(now(), parsedate_to_datetime(answer.headers.get("date", "")).replace(tzinfo=UTC))
     return now()
+
+
+@contextmanager
+def range_in_errors(options: Options, first: str, last: str) -> Iterator[None]:
+    """If a node refuses a range as invalid, say how it was read. The user may have meant the time of this host."""
+    try:
+        yield
+    except PeercronError as error:
+        zone, here = options.zone, zone_of_host()
+        if error.code == "invalid" and zone.name != here.name:
+            error.add_note(f"the range is {zone.phrase(first)} to {zone.phrase(last)}, in the job's time zone")
+            if here.rules is not None:
+                error.add_note(f"for your own zone, write {here.name} after each time, within its quotes")
+        raise
