@@ -2,7 +2,7 @@
 
 Only a line feed ends a line, so line numbers are those of `sed` and `grep`. Within a line, the cursor moves as on a
 terminal. A move to another row begins a new row of the same line, because a log must not lose what was written before.
-The dashboard follows the same rules in `http/ui/log/parser.js`, and a test compares the two.
+The dashboard follows the same rules in `dashboard/log/parser.js`, and a test compares the two.
 """
 
 from __future__ import annotations

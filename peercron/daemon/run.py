@@ -96,7 +96,7 @@ class RunningNode(NamedTuple):
 
 
 class Host(NamedTuple):
-    """The further parts of a node that serves the processes of an application; see `daemon.host_node`."""
+    """The further parts of a node that serves the processes of an application; see `embedded.host_node`."""
 
     attached: AttachedProcesses
     #: Runs from the start of the node until it begins to stop.

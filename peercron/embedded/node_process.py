@@ -1,4 +1,4 @@
-"""Starts the node of a host, unless another process has done so. `daemon.host_node` is the program that it starts."""
+"""Starts the node of a host, unless another process has done so. `cli.host_node` is the program that it starts."""
 
 from __future__ import annotations
 

@@ -9,7 +9,8 @@ serve several attempts, one after another, because forking a new shepherd takes 
 
 An attempt is *extended* if the log has given it a `lost_after`. Its `stop_at` and `kill_at` are then that much
 later than the lease's, and it outlives the node's process. The next node starts its own guardian, and adopts such
-attempts from the old one (`old_guardians.py`). Under systemd, each guardian has its own unit (`guardian_unit.py`).
+attempts from the old one (`guardian_client/old_guardians.py`). Under systemd, each guardian has its own unit
+(`guardian_client/unit.py`).
 
 If one of these processes hangs or dies, the others still end the attempts:
 

@@ -1,4 +1,4 @@
-"""The keys that the decorators take, for type checkers. `jobspec.schema.JobTable` declares and checks them."""
+"""The keys that the decorators take, for type checkers. `formats.jobspec.schema.JobTable` declares and checks them."""
 
 from __future__ import annotations
 

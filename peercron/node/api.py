@@ -49,7 +49,7 @@ def open_access_warning(http: str, *, token_required: bool) -> str:
 
 
 class NodeApi:
-    """Gives the HTTP routes access to a node. Implements `http.interfaces.NodePort`, which documents the methods."""
+    """Gives the HTTP routes access to a node. `daemon.http.interfaces.NodePort` documents the methods."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -203,7 +203,7 @@ class NodeApi:
     def open_access_warning(self) -> str:
         """See the function `open_access_warning`."""
         settings = self.settings
-        is_guarded = settings.has_parent and settings.secret is not None  # see `http.auth`
+        is_guarded = settings.has_parent and settings.secret is not None  # see `daemon.http.auth`
         return open_access_warning(settings.http, token_required=is_guarded or self.access().required)
 
     @property

@@ -5,7 +5,7 @@ snapshot, and ignores rows that are already in the file.
 
 If a snapshot has replaced log entries whose rows are not in the file, these rows come from the ledger. The ledger is a
 part of the state and has only the newest rows of each job, so there may be a gap in the file. Then
-`background.history_copier` copies the missing rows from another node.
+`daemon.background.history_copier` copies the missing rows from another node.
 
 A file that is damaged or was deleted is replaced by a new one, which has a gap up to that moment.
 """

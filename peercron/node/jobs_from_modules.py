@@ -40,7 +40,7 @@ _WARNINGS: Final = frozenset({"import_failed", "import_refused", "import_skipped
 
 
 class ReplicatedState(Protocol):
-    """The parts of the cluster that an import needs. `http.interfaces.NodePort` documents the methods."""
+    """The parts of the cluster that an import needs. `daemon.http.interfaces.NodePort` documents the methods."""
 
     @property
     def state(self) -> ClusterState: ...

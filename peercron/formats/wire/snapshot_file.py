@@ -3,8 +3,8 @@
     magic (8), format (4) | length (4), header in JSON | length (4), chunk | … | zero (4) | file size (8) | digest (32)
 
 The numbers in parentheses are the lengths of the fields in bytes. Numbers in the file are big-endian. The stream of
-`wire.snapshot` blocks is cut into chunks of up to CHUNK_CONTENT_BYTES, regardless of block boundaries. Each chunk is
-compressed separately (zlib). A restore uploads each chunk unchanged, as one part.
+`formats.wire.snapshot` blocks is cut into chunks of up to CHUNK_CONTENT_BYTES, regardless of block boundaries.
+Each chunk is compressed separately (zlib). A restore uploads each chunk unchanged, as one part.
 
 The digest is the BLAKE2b hash of all bytes before it. Every format version ends with this digest, so a reader can
 distinguish an intact file of a newer version from a damaged file.

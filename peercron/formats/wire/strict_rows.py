@@ -1,4 +1,4 @@
-"""Decodes the rows of `wire.codec` from a sender that is not trusted, or that runs another release.
+"""Decodes the rows of `formats.wire.codec` from a sender that is not trusted, or that runs another release.
 
 Each value must have exactly the type that its field declares. Fields beyond the known ones are ignored.
 """

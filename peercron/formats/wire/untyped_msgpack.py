@@ -1,4 +1,4 @@
-"""Packs and unpacks plain values with msgpack. Lists come back as tuples. For rows and commands, see `wire.codec`."""
+"""Packs and unpacks plain values with msgpack. Lists come back as tuples. For rows and commands, see `codec.py`."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@ A connection serves one session. The worker sends `Hello`, and nothing else unti
 After `Rejected` or `Expired`, which may come at any time, the voter closes the connection. A closed connection ends no
 session. During a failover a worker has two connections for a moment, perhaps to the same voter. The newer one counts.
 
-A message is a tag and a row, as in `wire.codec`. A later release may add messages, and fields with defaults at the end
+A message is a tag and a row, as in `codec.py`. A later release may add messages, and fields with defaults at the end
 of a row. The receiver ignores both. Never change a tag, or the order or meaning of fields.
 """
 

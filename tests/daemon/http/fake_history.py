@@ -15,7 +15,7 @@ from tests.open_resources import AFTER_TEST
 
 
 class FakeHistory:
-    """Implements `http.interfaces.HistoryPort`."""
+    """Implements `daemon.http.interfaces.HistoryPort`."""
 
     def __init__(self, folder: Path, state: Callable[[], ClusterState]) -> None:
         self._state, self.problem = state, ""

@@ -63,7 +63,7 @@ def complete_job_view(schemas: Mapping[str, Schema]) -> None:
 
 
 def show_references_apart(schemas: Mapping[str, Schema]) -> None:
-    """Narrow the refined schemas of responses to text; see `jobspec.references.with_references_apart`."""
+    """Narrow the refined schemas of responses to text; see `formats.jobspec.references.with_references_apart`."""
     view = schemas["JobView"]
     view["properties"]["ping"] = view["properties"]["ping"] | {"anyOf": [{"type": "string"}, {"type": "null"}]}
     texts = {"url": {"type": "string"}, "headers": {"type": "object", "additionalProperties": {"type": "string"}}}

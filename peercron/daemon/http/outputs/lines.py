@@ -37,7 +37,7 @@ class Page(NamedTuple):
 
 
 class Matches(NamedTuple):
-    """See `api.run_logs.LogMatches`."""
+    """See `formats.api.run_logs.LogMatches`."""
 
     total: int
     before: int

@@ -42,7 +42,7 @@ def output_path(request: web.Request, run: Run, token: int) -> Path | None:
     """Return the path of an attempt's output file, or None if there is no such file.
 
     The file may be the original, a copy on this node, or a copy in the archive.
-    `background.output_sender` makes the copies.
+    `daemon.background.output_sender` makes the copies.
     """
     node = node_of(request)
     path = node.run_log_path(run.id, token) or request.app[OUTPUT_COPIES].path(run.id, token)

@@ -1,7 +1,8 @@
-"""Writes the golden files again: `python -m tests.wire.golden`.
+"""Writes the golden files again: `python -m tests.formats.wire.golden`.
 
 Tests compare these files with the bytes that the code writes now. Clusters have such bytes on their disks. So if
-a published release writes them, they may change only together with the FORMAT of their module in `peercron.wire`.
+a published release writes them, they may change only together with the FORMAT of their module in
+`peercron.formats.wire`.
 """
 
 from __future__ import annotations
