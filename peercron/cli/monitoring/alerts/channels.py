@@ -65,7 +65,11 @@ Examples:
 @click.option("--digest", default="", metavar="HH:MM", help="Every day at this time, send a summary of the past day.")
 @click.option("--quiet-hours", default="", metavar="HH:MM-HH:MM", help="Hold messages back during these hours.")
 @click.option(
-    "--tz", "timezone", default="", metavar="ZONE", help="Time zone of --digest and --quiet-hours.  [default: UTC]"
+    "--tz",
+    "timezone",
+    default="",
+    metavar="ZONE",
+    help="Time zone of messages, --digest and --quiet-hours.  [default: UTC]",
 )
 @common()
 def set_channel(
