@@ -83,7 +83,7 @@ _CAUSE_WORDS: Final = _any_of(
 _ERROR_WORDS: Final = _any_of(
     r"(?<![\w/.-])(?i:error|fatal|panic|panicked|failed|failure|exception|critical|aborted|aborting"
     r"|cannot|can't|could not|couldn't|unable to|invalid|unrecognized)(?![\w/=-]|\.\w)",
-    r"[a-z](?:Error|Exception)\b|^[^\s:]++:\d++:\d++: ",
+    r"[A-Za-z0-9](?:Error|Exception)\b|^[^\s:]++:\d++:\d++: ",
     r"^curl: \(\d|^g?make(?:\[\d++\])?: \*\*\*| line \d{1,9}\.$|\b(?:Segmentation fault|Killed)\b",
 )
 _EXCEPTION: Final = _any_of(r"(?:\[cause\]: |\| |Caused by: )?[\w.$]*+(?:(?<=Error)|(?<=Exception))(?: \[\w++\])?: ")
