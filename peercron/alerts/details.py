@@ -33,7 +33,8 @@ from peercron.views.error_lines import error_line
 from peercron.views.history import nodes_in_words
 from peercron.views.name_lists import NAMES_SHOWN, first_names
 from peercron.views.problems.advice import repair_of_alert
-from peercron.views.problems.repairs import Look, Repair
+from peercron.views.problems.repairs import Look, Repair, repair_view
+from peercron.views.repair_texts import repair_text
 from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line, group_lines
 from peercron.views.shard_summaries import ERROR_CHARS_MAX, shard_rows, shard_summary
 from peercron.views.workers import missed_workers
@@ -291,7 +292,7 @@ def _next_steps(
     more, url = _read_on(context, problem, row)
     if isinstance(repair, Look) and not repair.node:
         more, repair = repair, None
-    lines = [f"repair: {repair.command}"] if repair is not None else []
+    lines = [f"repair: {repair_text(repair_view(repair))}"] if repair is not None else []
     return (*lines, f"more: {more.command}", *([url] if url else [])), url
 
 

@@ -17,6 +17,7 @@ from peercron.formats.api.history import Report
 from peercron.system.text.control_characters import printable
 from peercron.system.text.credentials import without_run_tokens
 from peercron.units import counted
+from peercron.views.repair_texts import repair_text
 
 #: A message describes at most this many subjects in detail. Further subjects get one line each.
 DETAILED_MAX: Final = 20
@@ -229,7 +230,7 @@ def _digest_lines(report: Report, timezone: str) -> tuple[str, tuple[str, ...]]:
     for row in sorted(report["troubles"], key=lambda row: not row["wrong"]):
         times = f" ({row['count']} times)" if row["count"] > 1 else ""
         what = f"{row['what'].replace('_', ' ')} {short_name(row['name'])}{times}"
-        command = f"\n  {row['command']}" if row["command"] else ""
+        command = f"\n  {repair_text(row.get('repair')) or row['command']}" if row["command"] else ""
         why = printable(without_run_tokens(row["why"]))
         paragraphs.append(f"{what}, {local_time(row['at'], timezone)}: {why}{command}")
     paragraphs += ["More jobs had problems: peercron report"] if report["more"] else []

@@ -24,6 +24,8 @@ from peercron.core.reasons.outcomes import outcome_code
 from peercron.views.error_lines import error_line_of
 from peercron.views.explain_slot import local_zone
 from peercron.views.json_rows import instant
+from peercron.views.problems.advice import repair_of_kept_flow
+from peercron.views.problems.repairs import repair_view
 from peercron.views.shard_summaries import with_late_result
 
 if TYPE_CHECKING:
@@ -44,6 +46,7 @@ def flow_view_in_parts(state: ClusterState, known: KnownFlow) -> Iterator[FlowVi
     """
     flow, known = known.flow, KnownFlow(known.flow, dict(known.steps))
     job, started_ms, retry = state.jobs.get(flow.job_uid), start_of_flow(state, flow), retried_now(state, known)
+    repair = repair_view(repair_of_kept_flow(state, known)) if retry else None
     order = steps_in_order(state, known)
     after = {key: list(awaited(state, flow.job_key, key)) if key in state.job_uids else [] for key in order}
     then, steps = _with_runs_of_now(state, known), []
@@ -67,6 +70,7 @@ def flow_view_in_parts(state: ClusterState, known: KnownFlow) -> Iterator[FlowVi
         "within_ms": (job.definition.flow.within_ms if job is not None else 0) or None,
         "steps": steps,
         "retry": retry,
+        "repair": repair,
     }
 
 

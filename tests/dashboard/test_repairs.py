@@ -104,3 +104,31 @@ async def test_an_attempt_on_a_lost_worker_is_disconnected_until_its_host_is_con
     await confirm(page, "Confirm down")
     await page.says("#view > .head .badge", "Succeeded", SHOWN_S)
     assert [each["node"] for each in fleet.run(run_id)["attempts"]] == ["web-1", "web-2"]
+
+
+async def test_each_flow_has_its_error_line_and_a_retry_says_what_it_repeats(fleet, page):
+    add_job(fleet, "extract", "true", webhook=True)
+    shell = "echo x >> n; echo error: table $(wc -l < n) is locked; exit 1"
+    add_job(fleet, "load", shell, after=["extract"])
+    add_job(fleet, "mail", "true", after=["load"], require="all_done")
+    for _ in range(2):
+        flow = f"/v1/flows/{quote(fleet.start_run('extract'), safe='')}"
+        wait_for(lambda flow=flow: fleet.request("GET", flow)["finished_at"], "the end of the flow")
+    await page.says(".problem", "also repeats mail, which had succeeded", SHOWN_S)
+    assert (await barriers(page), await layout_faults(page)) == ([], [])
+    await go(page, "#/flows?job=extract", "Flows")
+    await page.says("tbody tr:last-child", "error: table 1 is locked")
+
+
+async def test_a_step_repeats_only_its_failed_shards(fleet, page):
+    add_job(fleet, "extract", "true", webhook=True)
+    add_job(fleet, "patch", "test $PEERCRON_SHARD_INDEX = 0", after=["extract"], mode="parallel", shards=2)
+    flow_id = quote(fleet.start_run("extract"), safe="")
+    wait_for(lambda: fleet.request("GET", f"/v1/flows/{flow_id}")["finished_at"], "the end of the flow")
+    await go(page, "#/flows", "Flows")
+    await page.click("tbody button", "Retry…")
+    await page.says("dialog", "patch runs on all its shards")
+    await page.press("Escape")
+    run_id = fleet.request("GET", f"/v1/flows/{flow_id}")["steps"][1]["run"]
+    await go(page, f"#/run/{quote(run_id, safe='')}", "patch")
+    await page.says("#view > .head", "Retry failed shards…")

@@ -69,6 +69,7 @@ def test_a_live_flow_shows_each_step_and_what_it_waits_for() -> None:
         "finished_at": None,
         "duration_ms": None,
         "within_ms": 9_000,
+        "repair": None,
         "steps": [
             {
                 "job": "default/load",

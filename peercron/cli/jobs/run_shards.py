@@ -13,6 +13,7 @@ from peercron.cli.output import Column, in_zone, print_pages, short_duration, wr
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_path
 from peercron.cli.terminal.job_output import plain_reason
+from peercron.views.repair_texts import repair_text
 from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line, failed_count, group_lines
 
 if TYPE_CHECKING:
@@ -42,9 +43,17 @@ def cause_lines(run: RunView, summary: ShardSummary) -> list[tuple[str, str]]:
     lines.append(("list", f"peercron run shards {run['id']}" + (f" --state {','.join(states)}" if states else "")))
     if example := next((group["example"] for group in summary["failures"] if group["state"] != "lost"), ""):
         lines.append(("output", f"peercron run logs {shlex.quote(example)}"))
-    if run["finished_at"] and failed_count(summary):
-        lines.append(("retry", f"peercron run retry {run['id']} --failed"))
+    if run["finished_at"] and failed_count(summary) and (retry := _retry(run)):
+        lines.append(("retry", retry))
     return lines
+
+
+def _retry(run: RunView) -> str:
+    """Return the command that repeats the failed shards of a run, or "" if their slot needs or allows none."""
+    # Such runs are no problem, so the node names no repair. Neither does a node of 0.4.0.
+    if "repair" not in run or run["state"] in ("succeeded", "cancelled"):
+        return f"peercron run retry {run['id']} --failed"
+    return repair_text(run["repair"]) if run["repair"] and run["repair"]["kind"] != "look" else ""
 
 
 def _took(shard: ShardView) -> str:

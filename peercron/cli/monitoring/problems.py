@@ -9,6 +9,7 @@ from peercron.cli.output import Column, in_zone, short_name
 from peercron.cli.terminal.job_output import plain_reason
 from peercron.errors import PeercronError
 from peercron.units import counted
+from peercron.views.repair_texts import repair_text
 
 if TYPE_CHECKING:
     from peercron.client import Connection
@@ -80,8 +81,8 @@ def _rows_of(group: ProblemGroup) -> list[ProblemRow]:
 
     others = group["jobs"][1:] if kind != "disconnected" else ()
     return [
-        row(group["subject"], group["reason"], group["command"]),
-        *(row(job["key"], job["reason"], repair["command"] if (repair := job.get("repair")) else "") for job in others),
+        row(group["subject"], group["reason"], repair_text(group.get("repair")) or group["command"]),
+        *(row(job["key"], job["reason"], repair_text(job.get("repair"))) for job in others),
     ]
 
 

@@ -46,10 +46,12 @@ export async function retryFlow(id, from = "") {
       // A job that has joined the chain since, or has been moved, runs too.
       const steps = again.map((job) => flow.steps.find((step) => step.job === job) ?? { job, state: "new" });
       const usual = await usualLength(path, again);
+      const warning = warningOf(flow, again, from);
       return {
         content: [
           h("p", { class: "muted" }, runs, keep),
           listed(flow, steps),
+          warning && h("p", {}, warning),
           usual && h("p", { class: "muted" }, usual),
         ],
         verb: `Retry ${counted(again.length, "step")}`,
@@ -60,6 +62,17 @@ export async function retryFlow(id, from = "") {
       return ["The flow ", nameLink(flow.job, href("flow", id)), " runs again"];
     },
   });
+}
+
+/**
+ * Return what a retry of these steps repeats or needs, beyond what their list shows, or "".
+ * @param {Api.FlowView} flow @param {string[]} again @param {string} from
+ */
+function warningOf(flow, again, from) {
+  const { kind, job = "", command, note } = flow.repair ?? {};
+  if (kind === "retry_failed_parts" && again.includes(job))
+    return `${stepName(flow, job)} runs on all its shards. To repeat only those that did not succeed: ${command}`;
+  return note && !from ? `Note: ${note}.` : "";
 }
 
 /** Return how long these steps usually take, or "" if that is not known. @param {string} path @param {string[]} jobs */

@@ -105,7 +105,10 @@ export function repairButton(repair, { of, ...look } = {}) {
   const kind = kindOf(repair);
   if (!repair || !kind) return null;
   const { label, scope } = kind;
-  const props = { title: repair.command, "aria-label": of && `${label} ${short(of)}` };
+  const props = {
+    title: repair.command + (repair.note ? ` (${repair.note})` : ""),
+    "aria-label": of && `${label} ${short(of)}`,
+  };
   const icon = look.class?.includes("small") ? undefined : repair.kind === "confirm_down" ? "warn" : "retry";
   return button({ label, scope, icon, props, onclick: () => kind.ask(/** @type {Repair} */ (repair)), ...look });
 }
@@ -139,6 +142,9 @@ export function repairAllButton({ jobs, job_count, repair }, allJobs) {
   return button({ label, scope: kindOf(known[0])?.scope ?? "run", icon: "retry", onclick });
 }
 
+/** @param {Repair} repair */
+const remarkOf = (repair) => [kindOf(repair)?.remark?.(repair), repair.note].filter(Boolean).join("; ");
+
 /** @param {Repair[]} repairs */
 function repairAll(repairs) {
   if (repairs.length < 2) return kindOf(repairs[0])?.ask(repairs[0]);
@@ -157,8 +163,8 @@ function repairAll(repairs) {
   });
   return ask({
     title: `Repair ${counted(byName.size, "job")}?`,
-    text: "Work that has succeeded is not repeated.",
-    content: affected(repairs.map((each) => ["failed", short(each.job ?? each.queue), kindOf(each)?.remark?.(each)])),
+    text: repairs.some(({ note }) => note) ? "" : "Work that has succeeded is not repeated.",
+    content: affected(repairs.map((each) => ["failed", short(each.job ?? each.queue), remarkOf(each)])),
     verb: `Repair ${counted(byName.size, "job")}`,
     submit: (values, closed) => sendAll(values, closed).then(() => startedSummary(byName.size, skipped)),
   });

@@ -19,7 +19,7 @@ import { pager, table } from "../parts/table.js";
 /**
  * @typedef {object} FlowsData
  * @property {Api.FlowList} list
- * @property {Map<string, Api.JobSummary>} jobs the first job of each flow, and its first step that has failed
+ * @property {Map<string, Api.JobSummary>} jobs the first job of each flow
  */
 
 const ROWS = 50;
@@ -57,7 +57,7 @@ export function flowsView() {
       const filter = { job: param("job"), newest: isNewest(), state: STATES[chosenState()], after: param("after") };
       /** @type {Api.FlowList} */
       const list = await read(`/v1/flows${query({ ...filter, limit: ROWS })}`, signal);
-      const keys = list.flows.flatMap((flow) => [flow.job, failedStep(flow)?.job ?? flow.job]);
+      const keys = list.flows.map((flow) => flow.job);
       return { list, jobs: await summariesOf(keys, signal) };
     },
     draw({ list: { flows, next }, jobs }) {
@@ -143,9 +143,7 @@ function columns(jobs) {
 /** @param {Api.FlowView} flow @param {FlowsData["jobs"]} jobs */
 function title(flow, jobs) {
   const [first, step] = [jobs.get(flow.job), failedStep(flow)];
-  const failing = step && jobs.get(step.job);
-  // A job's error line is that of its last run, which may belong to a later flow.
-  const error = step && ((failing?.last?.run === step.run && failing?.last_line) || step.reason);
+  const error = step && (step.error || step.reason);
   const about = dotted(outcomeOf(flow), counted(flow.steps.length, "step"), isNewest() && first && schedule(first));
   return h(
     "div",

@@ -24,12 +24,18 @@ const ENDINGS = { timed_out: "timed out", lost: "was lost" };
 /** @param {Group} problem @param {AllJobs} allJobs */
 export function problemBlock(problem, allJobs) {
   const { id, kind, last_line, silenced_until } = problem;
+  const note = problem.repair?.note && `repair: ${problem.repair.note}`;
   const silenced = silenced_until && ["silenced until ", time(silenced_until)];
   return h(
     "article",
     { class: "problem", key: id, "data-row": true },
     stateIcon(problem.recovered ? "warning" : stateOf(kind)),
-    h("div", {}, h("h3", {}, title(problem)), h("p", { class: "small muted" }, dotted(...details(problem), silenced))),
+    h(
+      "div",
+      {},
+      h("h3", {}, title(problem)),
+      h("p", { class: "small muted" }, dotted(...details(problem), note, silenced)),
+    ),
     h("div", { class: "actions" }, listsJobs(problem) ? groupActions(problem, allJobs) : singleActions(problem)),
     last_line && h("code", { class: "error-line" }, last_line),
     listsJobs(problem) && affectedJobs(problem),

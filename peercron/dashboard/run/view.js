@@ -109,7 +109,7 @@ function mainButton({ run, job, flow }) {
   if (!job) return null;
   if (run.parent) return linkButton("All shards", href("run", run.parent));
   const look = { icon: "retry", class: lookOf(run.state).tone === "bad" ? "primary" : "" };
-  if (flow)
+  if (flow && !["retry_failed_parts", "replay_queue"].includes(run.repair?.kind ?? ""))
     return button({ label: "Retry from step…", scope: "run", onclick: () => retryFlow(flow.id, run.job), ...look });
   if (run.repair || run.queue) return repairButton(run.repair, look); // a queue delivers its items again by itself
   return button({ label: "Run again…", scope: "run", onclick: () => runAgain(run), ...look });

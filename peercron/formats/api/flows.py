@@ -10,6 +10,7 @@ from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import Content, Endpoint, NoFields, NoQuery, Reads
 from peercron.formats.api.field_types import AnyJson, Count, Instant, JsonObject, Key, Query, ValueOf
 from peercron.formats.api.parameters import After, Limit, QueryInstant, text
+from peercron.formats.api.repairs import RepairView
 
 
 class StepView(TypedDict):
@@ -57,6 +58,7 @@ class FlowView(TypedDict):
     within_ms: if it takes longer than this, a problem is reported; null: no limit
     steps: the steps in dependency order: each comes after the steps that it waits for
     retry: steps that a retry would run now
+    repair: the next step towards the end of the flow, which is not always its retry; null: no step needs a retry
     """
 
     id: str
@@ -74,6 +76,7 @@ class FlowView(TypedDict):
     within_ms: Count | None
     steps: list[StepView]
     retry: list[Key]
+    repair: NotRequired[RepairView | None]
 
 
 class FlowId(TypedDict):

@@ -20,10 +20,11 @@ RepairKind = Literal[
 
 
 class RepairView(TypedDict):
-    """The next step that ends a problem once its cause is gone. It repeats no work that has succeeded.
+    """The next step that ends a problem once its cause is gone. It repeats no success, unless `note` says so.
 
     kind: "look": no request repairs the problem, so the command shows more about it, or is for the lost host
     command: the same step for a shell
+    note: names the later steps that run again although they have succeeded, and what must be resumed first
     job: the job that the step concerns; for a backfill of a flow, its first job
     run: id of the run to retry, or to look at
     alone: true if the retry must not start the jobs after it; else missing
@@ -39,6 +40,7 @@ class RepairView(TypedDict):
 
     kind: RepairKind
     command: str
+    note: NotRequired[str]
     job: NotRequired[Key]
     run: NotRequired[str]
     alone: NotRequired[bool]

@@ -185,7 +185,7 @@ class RunView(TypedDict):
     absent: the first 64 nodes that should have had a shard and got none; missing: there is none
     asked: in mode contend: nodes that have not answered yet whether they can take the run
     barrier_opened_at: for a job with `sync`, when the ready shards were allowed to start; null while they wait
-    repair: what does the work that an ended run has left undone; only in GET /v1/runs/{id}; missing: nothing does
+    repair: what does the work that an ended run has left undone; only in GET /v1/runs/{id}; null: nothing does
     flow: id of the flow that it belongs to; empty: none
     revision_number: number of the job's revision with which the run began; missing: not known, or it has not begun
     """
@@ -222,7 +222,7 @@ class RunView(TypedDict):
     asked: NotRequired[list[str]]
     barrier_opened_at: NotRequired[Instant | None]
     revision_number: NotRequired[Count]
-    repair: NotRequired[RepairView]
+    repair: NotRequired[RepairView | None]
 
 
 @final

@@ -14,7 +14,8 @@ from peercron.units import span
 from peercron.views.doctor.finding import Finding, Severity
 from peercron.views.problems.advice import advice_for
 from peercron.views.problems.problem import DISCONNECTED, WAITING, Problem, error_of
-from peercron.views.problems.repairs import ConfirmDown, Repair
+from peercron.views.problems.repairs import ConfirmDown, Repair, repair_view
+from peercron.views.repair_texts import repair_text
 
 #: Kind of problem -> its `Finding.check`, and the word before its subject in `Finding.where`.
 CHECKS: Final[dict[str, tuple[str, str]]] = {
@@ -97,4 +98,5 @@ def _advice(problem: Problem, repair: Repair | None) -> str:
         return (
             f"{repair.command}; if they are gone for good: peercron worker remove --offline --group {problem.subject}"
         )
-    return f"bring it back; if its host is off: {repair.command}" if isinstance(repair, ConfirmDown) else repair.command
+    text = repair_text(repair_view(repair))
+    return f"bring it back; if its host is off: {text}" if isinstance(repair, ConfirmDown) else text

@@ -9,7 +9,7 @@ from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import LIVE_RUN_STATES
-from peercron.core.queries.packed_flows import find_flow, flow_of_slot
+from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
 from peercron.core.queries.revisions import find_revision
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.queries.slot_outcomes import live_slots
@@ -19,11 +19,13 @@ from peercron.views.json_rows import instant
 from peercron.views.problems.open_slots import recent_slots
 from peercron.views.problems.problem import RUNS_AGAIN, STOPPED, Problem, Standing
 from peercron.views.problems.problem_list import problem_of_alert
+from peercron.views.problems.repair_notes import with_note
 from peercron.views.problems.repairs import Backfill, Look, Repair, ReplayQueue, RestoreRevision
 from peercron.views.problems.run_repairs import (
     allows_backfill,
     dead_letters_of,
     is_repeated_by_queue,
+    repair_of_flow,
     repair_of_open_slots,
     repair_of_run,
     repair_of_step,
@@ -45,6 +47,11 @@ def advice_for(state: ClusterState, problem: Problem, since_ms: int) -> Advice:
     """Return the next step for a problem, as the state is now. `since_ms`: the start of the list's period."""
     if problem.covered_by is not None:
         return advice_for(state, problem.covered_by, since_ms)
+    repair, open_slots = _advice(state, problem, since_ms)
+    return Advice(repair and with_note(state, repair), open_slots)
+
+
+def _advice(state: ClusterState, problem: Problem, since_ms: int) -> Advice:
     if problem.standing is Standing.OVER or problem.known_repair is not None:
         return Advice(problem.known_repair)
     if not problem.is_of_job:
@@ -145,7 +152,12 @@ def repair_of_ended_run(state: ClusterState, run_id: str) -> Repair | None:
         return None
     slots = recent_slots(state, job, entry.slot_ms)
     wanted = [slot for slot in slots.open if slot.slot_ms == entry.slot_ms]
-    return repair_of_open_slots(state, job, slots, wanted) if wanted else None
+    return with_note(state, repair_of_open_slots(state, job, slots, wanted)) if wanted else None
+
+
+def repair_of_kept_flow(state: ClusterState, known: KnownFlow) -> Repair:
+    """Return the repair of a flow that has steps to retry, for its own views."""
+    return with_note(state, repair_of_flow(state, known))
 
 
 def repair_of_edit(state: ClusterState, job: Job) -> RestoreRevision | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from shlex import quote
 from typing import TYPE_CHECKING, ClassVar, Self, cast
 
@@ -19,7 +19,13 @@ def _command(*words: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class RetryRun:
+class _Noted:
+    #: What a person must know before the request. See `with_note`.
+    note: str = field(default="", kw_only=True)
+
+
+@dataclass(frozen=True, slots=True)
+class RetryRun(_Noted):
     """Run one slot again. `alone`: without the jobs after it, because the failed run was started so."""
 
     kind: ClassVar[RepairKind] = "retry_run"
@@ -33,7 +39,7 @@ class RetryRun:
 
 
 @dataclass(frozen=True, slots=True)
-class RetryFailedParts:
+class RetryFailedParts(_Noted):
     """Run only those shards again that have not succeeded."""
 
     kind: ClassVar[RepairKind] = "retry_failed_parts"
@@ -47,7 +53,7 @@ class RetryFailedParts:
 
 
 @dataclass(frozen=True, slots=True)
-class RetryFlow:
+class RetryFlow(_Noted):
     """Run the steps of a flow again that have not succeeded. `job` has begun the flow."""
 
     kind: ClassVar[RepairKind] = "retry_flow"
@@ -60,7 +66,7 @@ class RetryFlow:
 
 
 @dataclass(frozen=True, slots=True)
-class Backfill:
+class Backfill(_Noted):
     """Run the slots of a range that have not succeeded. Both ends are RFC 3339."""
 
     kind: ClassVar[RepairKind] = "backfill"
@@ -74,7 +80,7 @@ class Backfill:
 
 
 @dataclass(frozen=True, slots=True)
-class RunJob:
+class RunJob(_Noted):
     """Start a new run, because the cluster has forgotten the slot that failed."""
 
     kind: ClassVar[RepairKind] = "run_job"
@@ -86,7 +92,7 @@ class RunJob:
 
 
 @dataclass(frozen=True, slots=True)
-class ReplayQueue:
+class ReplayQueue(_Noted):
     """Move the dead letters of a queue back into it."""
 
     kind: ClassVar[RepairKind] = "replay_queue"
@@ -99,7 +105,7 @@ class ReplayQueue:
 
 
 @dataclass(frozen=True, slots=True)
-class ConfirmDown:
+class ConfirmDown(_Noted):
     """Give up the disconnected attempts of a host that is off, so that their runs go on."""
 
     kind: ClassVar[RepairKind] = "confirm_down"
@@ -116,7 +122,7 @@ class ConfirmDown:
 
 
 @dataclass(frozen=True, slots=True)
-class RestoreRevision:
+class RestoreRevision(_Noted):
     """Undo an edit of a job. This removes a cause; another repair then does the work."""
 
     kind: ClassVar[RepairKind] = "restore_revision"
@@ -129,7 +135,7 @@ class RestoreRevision:
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Look(_Noted):
     """No request repairs the problem, so a person must look. The first field that is set says where."""
 
     kind: ClassVar[RepairKind] = "look"

@@ -171,10 +171,20 @@ def repair_of_run(state: ClusterState, job: Job, run_id: str) -> Repair:
         if job.definition.mode is not Mode.QUEUE or state.items.get(queue):
             return Look(job=job.key)  # the queue repeats the item by itself
     known = find_flow(state, flow_to_repeat(state, job, run_id)) if entry is None or entry.attempts else None
-    return (known and _repair_of_flow(state, known)) or _retry(state, job, run_id)
+    return (known and _retry_in_flow(state, known)) or _retry(state, job, run_id)
 
 
-def _repair_of_flow(state: ClusterState, known: KnownFlow) -> Repair | None:
+def repair_of_flow(state: ClusterState, known: KnownFlow) -> Repair:
+    """Return the repair of a flow that has steps to retry."""
+    if repair := _retry_in_flow(state, known):
+        return repair
+    first = job_of(state, known.flow.job_key)
+    if first.definition.queue and dead_letters_of(state, first.definition.queue):
+        return ReplayQueue(first.definition.queue, first.key)
+    return Look(flow=known.flow.id)
+
+
+def _retry_in_flow(state: ClusterState, known: KnownFlow) -> Repair | None:
     """Return the next step towards the end of a flow, or None if the cluster would refuse its retry."""
     again = steps_of_retry(state, commands.RetryFlow(known.flow.id))
     if isinstance(again, Refused):
@@ -223,11 +233,7 @@ def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> Repair:
     own, of_first = outcomes_by_slot(state, key).get(slot_ms), outcomes_by_slot(state, first.key).get(slot_ms)
     known = find_flow(state, flow_of_slot(state, job, own.run_id)) if own is not None else None
     if known is not None and steps_to_retry(state, known):
-        if repair := _repair_of_flow(state, known):
-            return repair
-        if first.definition.queue and dead_letters_of(state, first.definition.queue):
-            return ReplayQueue(first.definition.queue, first.key)
-        return Look(flow=known.flow.id)
+        return repair_of_flow(state, known)
     if of_first is not None and of_first.outcome is not RunState.SUCCEEDED:
         return _retry(state, first, of_first.run_id)
     if own is not None:  # the flow is no longer kept, or an edit has moved the job to this flow

@@ -15,9 +15,12 @@ from peercron.core.commands.alerts import SetChannel
 from peercron.core.commands.jobs import PauseJob, ResumeJob
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind
+from peercron.core.model.policies import Require
 from peercron.core.names import short_name
+from peercron.views.repair_texts import repair_text
 from tests.cli.conftest import Shell
-from tests.cli.monitoring.troubled_cluster import JOBS, TOKEN, WORKERS, TroubledCluster, error_of
+from tests.cli.monitoring.troubled_cluster import HOURLY, JOBS, TOKEN, WORKERS, TroubledCluster, error_of, step
+from tests.core.builders import definition
 
 WORDS = {"healthy": "healthy", "attention": "needs attention", "degraded": "degraded"}
 
@@ -59,7 +62,7 @@ def agreed_problems(cluster: TroubledCluster) -> set[tuple[str, str]]:
         sorted(cluster.state.problems.values(), key=lambda a: a.since_ms), alerts["alerts"], strict=True
     ):
         message = message_of(cluster.state, "c", "ops", {1: Notice(NoticeKind.OPENED, alert, alert.last_ms)})
-        assert f": {command_of(row)}\n" in f"{message.text}\n"
+        assert f": {repair_text(row.get('repair'))}\n" in f"{message.text}\n"
 
     navigation = get(cluster, "/v1/overview/navigation")
     assert (navigation["verdict"], navigation["problems"]) == (answer["verdict"], answer["total"])
@@ -204,3 +207,67 @@ def test_the_verdict_is_derived_if_an_older_node_sends_none(cluster: TroubledClu
     assert [verdict_text(status, each) for each in (answer, None)] == ["needs attention", "healthy"]
     status["workers"]["counts"]["lost"] = 1
     assert verdict_text(status, answer) == "degraded"
+
+
+def fail_once(cluster: TroubledCluster, name: str, node: str = "") -> str:
+    """Let one slot pass in which only this job fails, on this node or on all. Return the command of its repair."""
+    cluster.do(SetChannel("ops", ChannelKind.MAIL, "ops@example.org"))
+    cluster.fails = lambda work: work[0] == name and node in ("", work[2])
+    cluster.next_hour()
+    cluster.fails = lambda work: False
+    ((_, command),) = agreed_problems(cluster)
+    return command
+
+
+def views_without(cluster: TroubledCluster, note: str, *more: str) -> list[str]:
+    views = ("report --since 2027-01-15T00:00:00Z", "doctor", "alert list", "status", "top --once", *more)
+    texts = {view: cluster.run(f"peercron {view}").output for view in views}
+    for alert in cluster.state.problems.values():
+        notices = {1: Notice(NoticeKind.OPENED, alert, alert.last_ms)}
+        texts[f"message {alert.kind}"] = message_of(cluster.state, "c", "ops", notices).text
+    return [view for view, text in texts.items() if note not in " ".join(text.split())]
+
+
+@pytest.mark.parametrize(("failing", "repeated"), [("load", ["mail", "file"]), ("rates", ["invoice"])])
+def test_all_views_name_the_successes_that_a_repair_repeats(cluster: TroubledCluster, failing, repeated) -> None:
+    cluster.add(
+        *(definition("extract", trigger=HOURLY), step("load", "extract"), definition("rates", trigger=HOURLY)),
+        *(step("mail", "load", require=Require.ALL_DONE), step("file", "mail")),
+        *(step("undo", "load", require=Require.ANY_FAILED), step("tell", "undo")),
+        step("invoice", "extract", "rates", require=Require.ALL_DONE),
+    )
+    command = fail_once(cluster, failing)
+    note = f"{command} (also repeats {', '.join(repeated)}, which had succeeded)"
+    assert views_without(cluster, note) == []
+    assert "(also repeats" in cluster.run("peercron flow list").output
+    repair(cluster, command)
+    assert [name for (name, *_), times in cluster.successes.items() if times > 1] == repeated
+
+
+@pytest.mark.parametrize("paused", ["rates", "load"])
+def test_a_repair_says_which_pause_would_stop_it(cluster: TroubledCluster, paused: str) -> None:
+    cluster.add(definition("extract", trigger=HOURLY), step("rates", "extract"), step("load", "rates"))
+    command = fail_once(cluster, "rates")
+    cluster.do(PauseJob(f"default/{paused}"))
+    assert views_without(cluster, f"first resume {paused}", "flow show extract") == []
+    cluster.do(ResumeJob(f"default/{paused}"))
+    assert "first resume" not in cluster.run("peercron status").output
+    repair(cluster, command)
+    assert home(cluster) == set()
+
+
+def test_the_commands_for_flows_advise_no_retry_that_repeats_shards(cluster: TroubledCluster) -> None:
+    cluster.add(*JOBS["flows"])
+    command = fail_once(cluster, "spread", "w2.1")
+    for view in ("flow list", "flow show extract"):
+        text = cluster.run(f"peercron {view}").output
+        assert (command in text, "flow retry" in text) == (True, False), text
+
+
+def test_a_run_whose_shards_are_repaired_advises_no_second_retry(cluster: TroubledCluster) -> None:
+    cluster.add(*JOBS["shards"])
+    command = fail_once(cluster, "patch", "w2.1")
+    show = f"peercron run show {command.split()[3]}"
+    assert command in cluster.run(show).output
+    repair(cluster, command)
+    assert "run retry" not in cluster.run(show).output

@@ -11,7 +11,7 @@ from peercron.core.commands.members import ExpireSession
 from peercron.core.commands.message_queues import PutItem, PutQueue, TakeItem
 from peercron.core.commands.slice_mode import RecordSlices
 from peercron.core.limits import QUEUED_SLOTS_MAX, RUNS_KEPT_PER_JOB
-from peercron.core.model.policies import Concurrency, Guarantee, Mode, Overlap
+from peercron.core.model.policies import Concurrency, Guarantee, Mode, Overlap, Require
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
@@ -266,3 +266,30 @@ def test_a_lost_run_that_has_reported_its_success_is_not_repeated_and_hides_no_o
     assert repair(state) == backfill(1, 2)
     apply(state, finished(run), state.now_ms)
     assert (repair(state), repair_of_ended_run(state, run.id)) == (RetryRun(KEY, failed), Look(run=run.id))
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+def test_the_note_names_the_successes_that_run_again_and_the_pauses_in_the_way(is_kept: bool) -> None:
+    state = with_job()
+    add_step(state, "load")
+    add_step(state, "mail", "load", require=Require.ALL_DONE)
+    add_step(state, "undo", "load", require=Require.ANY_FAILED)
+    fired(state, NOW + SECOND)
+    end_attempts(state, lambda run: run.job_key == KEY)
+    if not is_kept:
+        state.ended_flows.clear()
+    assert repair(state).note == "also repeats mail, which had succeeded"
+    for key in (KEY, "default/load", "default/undo"):
+        done(state, PauseJob(key))
+    assert repair(state).note == "first resume load; also repeats mail, which had succeeded"
+
+
+def test_the_note_of_a_backfill_names_the_successes_of_its_flows() -> None:
+    state = with_job()
+    add_step(state, "mail", require=Require.ALL_DONE)
+    for second in (1, 2):
+        fired(state, NOW + second * SECOND)
+        end_attempts(state, lambda run: run.job_key == KEY)
+    state.ended_flows.clear()
+    state.ended_runs.clear()
+    assert (repair(state).kind, repair(state).note) == ("backfill", "also repeats mail, which had succeeded")

@@ -26,6 +26,7 @@ from peercron.cli.output import (
 from peercron.cli.pagination import pages
 from peercron.errors import Refused
 from peercron.units import counted
+from peercron.views.repair_texts import repair_text
 
 if TYPE_CHECKING:
     from peercron.formats.api.flows import FlowView, RetriedSteps, StepView
@@ -82,7 +83,7 @@ def list_flows(job_name: str | None, state: str | None, since: str | None, count
     )
     rows: list[FlowView] = list(chain.from_iterable(pages(options, "/v1/flows", "flows", filters, most=count)))
     print_rows(options, rows, columns, name="id")
-    repairs = [f"peercron flow retry {_selection(options, row, rows)}" for row in rows if row["retry"]]
+    repairs = [_repair(row, _selection(options, row, rows)) for row in rows if _has_repair(row)]
     for command in repairs[:REPAIRS_NAMED]:
         print_message(options, f"When the cause is fixed: {command}")
     if len(repairs) > REPAIRS_NAMED:
@@ -139,11 +140,25 @@ def show(name: str, slot: GivenTime | None) -> None:
         Column("RUN", lambda step: step["run"] or "–", wide=True),
     )
     print_rows(options, row["steps"], columns)
-    if row["retry"]:
+    if _has_repair(row):
         again = ", ".join(map(short_name, row["retry"]))
         kept = ", ".join(short_name(step["job"]) for step in row["steps"] if step["job"] not in row["retry"])
-        command = f"peercron flow retry {name}" + (f" --slot '{_fixed(slot, row, options)}'" if slot else "")
-        print_message(options, f"When the cause is fixed: {command}     (runs {again}{'; keeps ' * bool(kept)}{kept})")
+        command = _repair(row, name + (f" --slot '{_fixed(slot, row, options)}'" if slot else ""))
+        steps = f"     (runs {again}{'; keeps ' * bool(kept)}{kept})" * command.startswith("peercron flow retry")
+        print_message(options, f"When the cause is fixed: {command}{steps}")
+
+
+def _has_repair(row: FlowView) -> bool:
+    repair = row.get("repair")
+    return bool(row["retry"]) and (repair is None or repair["kind"] != "look")
+
+
+def _repair(row: FlowView, selection: str) -> str:
+    """Return the repair of a flow. Its retry names it by `selection`. A node of 0.4.0 sends no repair."""
+    repair = row.get("repair") or {"kind": "retry_flow", "command": ""}
+    if repair["kind"] == "retry_flow":
+        repair = {**repair, "command": f"peercron flow retry {selection}"}
+    return repair_text(repair)
 
 
 def _fixed(slot: GivenTime, row: FlowView, options: Options) -> str:

@@ -18,6 +18,7 @@ from peercron.cli.output import (
     print_rows,
     short_name,
 )
+from peercron.views.repair_texts import repair_text
 
 if TYPE_CHECKING:
     from peercron.formats.api.alerts import Alert, AlertList, ProblemWithoutAlert
@@ -51,7 +52,7 @@ def list_alerts() -> int:
             priority=2,
         ),
         Column("WHY", _why, below=True),
-        Column("TO REPAIR IT", lambda row: row["repair"]["command"] if "repair" in row else "–", below=True),
+        Column("TO REPAIR IT", lambda row: repair_text(row.get("repair")) or "–", below=True),
         Column("RUN", lambda row: row["run"] or "–", wide=True),
     )
     print_rows(options, rows, columns, name="subject")

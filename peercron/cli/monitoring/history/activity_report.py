@@ -17,6 +17,7 @@ from peercron.cli.terminal.job_output import plain_reason
 from peercron.cli.terminal.time_zones import zone_of_host
 from peercron.errors import PeercronError
 from peercron.units import counted
+from peercron.views.repair_texts import repair_text
 
 if TYPE_CHECKING:
     from peercron.formats.api.history import Report, ReportTrouble
@@ -66,7 +67,7 @@ def _columns(now: datetime) -> tuple[Column[ReportTrouble], ...]:
         Column("NAME", lambda row: short_name(row["name"])),
         Column("AT", lambda row: local_text(row["at"], now), priority=1),
         Column("WHY", lambda row: plain_reason(_why(row)), below=True),
-        Column("TO REPAIR IT", lambda row: row["command"] or "–", below=True),
+        Column("TO REPAIR IT", lambda row: repair_text(row.get("repair")) or row["command"] or "–", below=True),
     )
 
 

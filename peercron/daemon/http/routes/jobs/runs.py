@@ -109,8 +109,8 @@ async def get_run(request: web.Request, _: NoQuery) -> api.RunView:
     node, run_id = node_of(request), request.match_info["id"]
     known = json_rows.find_run_view(node.state, run_id)
     if known is not None:
-        if (repair := repair_of_ended_run(node.state, run_id)) is not None:
-            known["repair"] = repair_view(repair)
+        repair = repair_of_ended_run(node.state, run_id)
+        known["repair"] = repair_view(repair) if repair is not None else None
         return known
     old = await find_old_run(node, run_id)
     if old is None:
