@@ -32,6 +32,7 @@ from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_parameters, run_path
 from peercron.cli.terminal.job_output import plain_output
 from peercron.units import counted
+from peercron.views.repair_texts import repair_text
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -165,7 +166,8 @@ def show(run_id: str) -> None:
     """Show one run with all its attempts."""
     options = options_of()
     row: RunView = options.get(run_path(run_id))
-    reason = in_zone(row["reason"])
+    reason, repair = in_zone(row["reason"]), row.get("repair")
+    has_shards = row["mode"] == "parallel" and "shards" in row  # `cause_lines` then has the errors and the repair
     lines = [
         ("run", row["id"]),
         ("job", row["job"]),
@@ -175,7 +177,8 @@ def show(run_id: str) -> None:
         ("state", _state(row)),
         ("mode", row["mode"] or ""),
         ("reason", wrapped(reason, LABEL_WIDTH) if summary_of_large(row) else reason),
-        ("error", "" if row["mode"] == "parallel" and "shards" in row else row.get("error", "")),  # see `cause_lines`
+        ("error", "" if has_shards else row.get("error", "")),
+        ("repair", "" if has_shards or not repair or repair["kind"] == "look" else repair_text(repair)),
         ("flow", row.get("flow") or ""),
         ("item", f"{row['item'] or 'a removed item'} of queue {row['queue']}" if "queue" in row else ""),
         ("not before", in_zone(row["not_before"])),

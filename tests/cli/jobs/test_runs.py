@@ -62,3 +62,13 @@ def test_cancelled_runs_are_printed_as_json(shell: Shell) -> None:
     shell.ok("job", "add", "a", "--shell", "true")
     run_id = shell.json("job", "run", "a")["id"]
     assert [(run["id"], run["cancel_requested"]) for run in shell.json("run", "cancel", run_id)] == [(run_id, True)]
+
+
+def test_a_failed_run_shows_its_repair_until_its_work_is_done(shell: Shell) -> None:
+    shell.ok("job", "add", "backup", "--shell", "true")
+    run_id = shell.json("job", "run", "backup")["id"]
+    shell.node_does(shell.node.finish_attempt(run_id, "fatal: no disk", 1))
+    shown = [line.split(maxsplit=1) for line in shell.ok("run", "show", run_id).splitlines()]
+    assert ["repair", f"peercron run retry {run_id}"] in shown
+    shell.node_does(shell.node.finish_attempt(shell.json("run", "retry", run_id)["id"]))
+    assert "peercron" not in shell.ok("run", "show", run_id)
