@@ -62,6 +62,7 @@ def test_each_command_with_a_name_gives_the_hint(crm: Shell, group: str, kind: s
                 "flow list --job mail",
                 "logs grep x --job mail",
                 "health mail",
+                "alert silence mail",
                 "events --name mail",
                 "job explain mail --at 02:00",
                 "job show billing/mail",

@@ -94,6 +94,9 @@ def silence(pattern: str, for_: float, why: str) -> None:
     print_message(options, f"{state}: {pattern}")
     if until and until == answer.get("earlier_until"):
         print_message(options, "its longer silence stays; to shorten it, first end it with --for 0s")
+    if until and "*" not in pattern:  # a node accepts any name, so a missing namespace would go unnoticed
+        options.names.append(("job", pattern))
+        options.found_nothing = True
 
 
 @alert.command()
