@@ -101,7 +101,8 @@ def _advice_for_slots(state: ClusterState, job: Job, problem: Problem, since_ms:
         return Advice()
     if any(lacks_node(state, run) for run in live_runs(state, job.uid)[:1]):
         return Advice(Look(job=job.key), len(wanted))  # no node could take another run either
-    if is_repeated_by_queue(job, manual=entry is not None and entry.manual):
+    has_item = not (wanted[0].is_missed if wanted else is_missed)
+    if has_item and is_repeated_by_queue(job, manual=entry is not None and entry.manual):
         return Advice(repair_of_run(state, job, problem.run_id))
     if wanted:
         return Advice(repair_of_open_slots(state, job, slots, wanted), len(wanted))
@@ -152,7 +153,12 @@ def repair_of_ended_run(state: ClusterState, run_id: str) -> Repair | None:
         return None
     slots = recent_slots(state, job, entry.slot_ms)
     wanted = [slot for slot in slots.open if slot.slot_ms == entry.slot_ms]
-    return with_note(state, repair_of_open_slots(state, job, slots, wanted)) if wanted else None
+    if not wanted:
+        return None
+    repair = repair_of_open_slots(state, job, slots, wanted)
+    if job.definition.mode is Mode.QUEUE and not wanted[0].is_missed and not isinstance(repair, ReplayQueue | Look):
+        return None  # its item may have been replayed, and that run has another slot
+    return with_note(state, repair)
 
 
 def repair_of_kept_flow(state: ClusterState, known: KnownFlow) -> Repair:

@@ -106,7 +106,7 @@ def _problem_of_slots(state: ClusterState, trouble: Trouble, failed_in_flows: Co
     notes = (
         *[LATER_SUCCESS] * trouble.recovered,
         *[RUNS_AGAIN] * is_live,
-        *["the job has been deleted"] * (row.job_key not in state.job_uids),
+        *["the job has been deleted"] * (row.job_key not in state.job_uids or row.job_uid not in state.jobs),
     )
     problem = Problem(kind.value, row.job_key, trouble.first_slot_ms, row.ended_ms, _reason(row.reason))
     problem = problem._replace(times=trouble.slots, run_id=row.run_id, notes=notes, row=row)
@@ -115,7 +115,7 @@ def _problem_of_slots(state: ClusterState, trouble: Trouble, failed_in_flows: Co
     if (alert := problem_of(state, kind, job.key)) is not None:
         of_alert = problem_of_alert(state, alert, {})
         return of_alert._replace(times=max(of_alert.times, trouble.slots), notes=notes, row=row)
-    if is_repeated_by_queue(job, manual=row.manual):
+    if is_repeated_by_queue(job, manual=row.manual) and not trouble.is_missed:  # a missed slot has no item
         return None if dead_letters_of(state, job.definition.queue) else problem._replace(standing=Standing.OVER)
     if is_live and trouble.slots == 1:
         return problem._replace(standing=Standing.EXPECTED)

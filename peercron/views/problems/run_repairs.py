@@ -90,7 +90,7 @@ def repair_of_open_slots(state: ClusterState, job: Job, slots: Slots, wanted: li
 def _repair_of_newest(state: ClusterState, job: Job, slots: Slots, wanted: list[OpenSlot]) -> Repair:
     newest = wanted[0]
     is_in_flow = bool(flow_to_repeat(state, job, newest.run_id)) and not newest.is_missed
-    if allows_backfill(job) and not is_in_flow and not is_repeated_by_queue(job, manual=False):
+    if allows_backfill(job) and not is_in_flow and (newest.is_missed or not is_repeated_by_queue(job, manual=False)):
         chosen = _slots_of_backfill(state, job, slots, wanted)
         # `overlap` would skip a retry beside a live run. The runs of a backfill wait for their turn.
         if len(chosen) > 1 or (chosen and _is_in_the_way(state, job)):
@@ -164,7 +164,8 @@ def repair_of_run(state: ClusterState, job: Job, run_id: str) -> Repair:
     """Return the repair of an ended run, or of a slot that got no run. In a flow, it takes the flow to its end."""
     run, entry = find_run(state, run_id), find_entry(state, run_id)
     manual = run.manual if run is not None else entry is not None and entry.manual
-    if is_repeated_by_queue(job, manual=manual):
+    has_item = entry is None or entry.outcome not in (RunState.MISSED, RunState.SKIPPED)
+    if has_item and is_repeated_by_queue(job, manual=manual):
         queue = job.definition.queue
         if dead_letters_of(state, queue):
             return ReplayQueue(queue, job.key)

@@ -12,7 +12,7 @@ from peercron.alerts.message import message_of
 from peercron.cli.monitoring.problems import verdict_text
 from peercron.client import Connection
 from peercron.core.commands.alerts import SetChannel
-from peercron.core.commands.jobs import PauseJob, ResumeJob
+from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind
 from peercron.core.model.policies import Require
@@ -20,7 +20,7 @@ from peercron.core.names import short_name
 from peercron.views.repair_texts import repair_text
 from tests.cli.conftest import Shell
 from tests.cli.monitoring.troubled_cluster import HOURLY, JOBS, TOKEN, WORKERS, TroubledCluster, error_of, step
-from tests.core.builders import definition
+from tests.core.builders import HOUR, definition
 
 WORDS = {"healthy": "healthy", "attention": "needs attention", "degraded": "degraded"}
 
@@ -271,3 +271,37 @@ def test_a_run_whose_shards_are_repaired_advises_no_second_retry(cluster: Troubl
     assert command in cluster.run(show).output
     repair(cluster, command)
     assert "run retry" not in cluster.run(show).output
+
+
+@pytest.mark.parametrize(("missed", "kind"), [(1, "run retry"), (3, "job backfill")])
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_missed_slot_of_mode_queue_has_no_item_that_could_do_its_work(cluster, missed, kind, fails) -> None:
+    cluster.do(SetChannel("ops", ChannelKind.MAIL, "ops@example.org"))
+    cluster.add(*JOBS["posted runs"])
+    cluster.next_hour()
+    cluster.fails = lambda work: fails
+    cluster.shell.clock.step_wall(missed * HOUR)
+    cluster.next_hour()
+    cluster.fails = lambda work: False
+    groups = get(cluster, "/v1/problems")["problems"]
+    commands = {group["kind"]: group["command"] for group in groups}
+    assert commands["missed"].startswith(f"peercron {kind}")
+    assert {command for _, command in agreed_problems(cluster)} == set(commands.values())
+    for command in commands.values():
+        repair(cluster, command)
+    assert (list(cluster.successes.values()), home(cluster)) == ([1] * (missed + 2), set())
+
+
+def test_a_run_of_mode_queue_is_not_retried_after_its_item_was_replayed(cluster: TroubledCluster) -> None:
+    cluster.add(*JOBS["posted runs"])
+    command = fail_once(cluster, "render")
+    run_id = get(cluster, "/v1/problems")["problems"][0]["jobs"][0]["run"]
+    repair(cluster, command)
+    assert get(cluster, f"/v1/runs/{run_id}")["repair"] is None
+
+
+def test_the_failure_of_a_deleted_job_is_not_blamed_on_a_new_job_of_that_name(cluster: TroubledCluster) -> None:
+    hours(cluster, "x")
+    cluster.do(DeleteJob("default/backup"))
+    cluster.add(JOBS["runs"][0])
+    assert "the job has been deleted" in cluster.run("peercron report --since 2027-01-15T00:00:00Z").stdout
