@@ -57,3 +57,8 @@ def test_silence_and_route_print_their_result_for_programs(shell: Shell) -> None
 def test_channel_test_prints_the_name_of_the_channel(shell: Shell) -> None:
     shell.ok("channel", "set", "ops", "command", "true")
     assert shell("channel", "test", "ops", "-o", "name").stdout == "ops\n"
+
+
+def test_the_end_of_a_silence_is_a_date_also_on_a_terminal(shell: Shell) -> None:
+    for command in (("silence", "back*"), ("list",)):
+        assert "silent until 2027-" in shell.ok("alert", *command, "--color", "always")

@@ -12,7 +12,6 @@ from peercron.cli.options import common, duration, options_of
 from peercron.cli.output import (
     Column,
     format_instant,
-    instant_in_words,
     print_message,
     print_record,
     print_rows,
@@ -58,7 +57,7 @@ def list_alerts() -> int:
     print_rows(options, rows, columns, name="subject")
     for silence in answer["silences"] if options.for_people else ():
         why = f": {silence['why']}" if silence["why"] else ""
-        print_message(options, f"silent until {instant_in_words(silence['until'], options)}: {silence['pattern']}{why}")
+        print_message(options, f"silent until {options.zone.phrase(silence['until'])}: {silence['pattern']}{why}")
     if options.for_people:
         print_message(options, f"alerts about the cluster go to {', '.join(answer['cluster']) or 'nobody'}")
     return DEGRADED if answer["alerts"] or any(not row["recovered"] for row in others) else OK
@@ -90,7 +89,7 @@ def silence(pattern: str, for_: float, why: str) -> None:
     answer = options.call(api.SILENCE, api.SilenceBody(pattern, for_, why))
     print_record(options, answer, (), name="pattern")
     until = answer["until"]
-    state = f"silent until {instant_in_words(until, options)}" if until else "no longer silent"
+    state = f"silent until {options.zone.phrase(until)}" if until else "no longer silent"
     print_message(options, f"{state}: {pattern}")
     if until and until == answer.get("earlier_until"):
         print_message(options, "its longer silence stays; to shorten it, first end it with --for 0s")
