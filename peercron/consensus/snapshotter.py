@@ -120,6 +120,7 @@ class Snapshotter:
         try:
             while piece := self._next_piece(blocks):
                 await self._in_thread(partial(writer.write, piece))
+                await asyncio.sleep(0)  # waiting for a thread that is done already does not pause
             info = await self._in_thread(writer.finish)
         except Exception:  # for example an OSError, or the RuntimeError of a system that allows no more threads
             with suppress(OSError):

@@ -128,6 +128,20 @@ async def test_writing_pauses_after_each_slice_of_bytes() -> None:
     assert pieces(scene) == [4, 4, 4, 1]
 
 
+async def test_writing_pauses_also_if_the_thread_is_done_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """From Python 3.13 on, the future of a thread that has finished meanwhile is done before anybody awaits it."""
+    loop = asyncio.get_running_loop()
+
+    def run_at_once(_: object, work: Any) -> asyncio.Future[Any]:
+        (done := loop.create_future()).set_result(work())
+        return done
+
+    monkeypatch.setattr(loop, "run_in_executor", run_at_once)
+    scene = Scene(blocks=13)
+    await scene.write()
+    assert pieces(scene) == [4, 4, 4, 1]
+
+
 async def test_writing_pauses_after_each_slice_of_time() -> None:
     scene = Scene(blocks=4)
     scene.block_s = 1.01 * SLICE_S
