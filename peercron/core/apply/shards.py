@@ -17,12 +17,13 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import Run, RunState, Shard, ShardCounts
-from peercron.core.placement.eligibility import exclusion
+from peercron.core.placement.eligibility import exclusion, is_candidate
 from peercron.core.placement.modes.parallel import absent_nodes, shard_members
 from peercron.core.placement.shard_actions import member_of_shard, shard_id
 from peercron.core.queries.capacity import ROOM_LEVEL
 from peercron.core.queries.counted_shards import counts_shards, has_failed_on_node
 from peercron.core.queries.late_results import is_shard_done
+from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.revisions import number_for_run
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.workers import worker_named
@@ -107,6 +108,12 @@ def shards_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[tuple[
         return refuse(state.index, Refusal.CONFLICT, "no_shard_failed", run_id)
     by_number = sorted(run.ended, key=lambda shard: shard.n)
     return tuple([(shard.member, is_shard_done(shard, state.level)) for shard in by_number])
+
+
+def has_host_for_repeat(state: ClusterState, job: Job, shards: Sequence[tuple[str, bool]]) -> bool:
+    """Return whether the job may still use the host of one of the failed shards that `shards_to_repeat` has given."""
+    hosts = (find_node(state, _successor(state, member_id)) for member_id, succeeded in shards if not succeeded)
+    return bool(job.definition.shards) or any(is_candidate(state, job.definition, host) for host in hosts if host)
 
 
 def _begin(state: ClusterState, run: Run, job: Job, present: Sequence[Member], *, shards: int) -> Run:

@@ -21,10 +21,11 @@ from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.joins import job_of, outcomes_by_slot
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import find_flow
+from peercron.core.queries.revisions import last_change
 from peercron.core.queries.runs import find_entry
 from peercron.units import parse_instant_ms
 from peercron.views.name_lists import first_names
-from peercron.views.problems.repairs import Backfill, Repair, RetryFailedParts, RetryFlow, RetryRun
+from peercron.views.problems.repairs import Backfill, Repair, ReplayQueue, RetryFailedParts, RetryFlow, RetryRun
 
 
 def with_note(state: ClusterState, repair: Repair) -> Repair:
@@ -41,6 +42,8 @@ def with_note(state: ClusterState, repair: Repair) -> Repair:
         started = [repair.job]
     elif isinstance(repair, Backfill) and repair.job in state.followers:
         started, slots = [repair.job], {parse_instant_ms(repair.first_slot), parse_instant_ms(repair.last_slot)}
+    elif isinstance(repair, ReplayQueue) and repair.job and job_of(state, repair.job).paused:
+        return replace(repair, note=f"first resume {short_name(repair.job)}")
     else:
         return repair
     reached = list(_jobs_that_run(state, started, slots, steps))
@@ -63,7 +66,8 @@ def _jobs_that_run(
         job, own_slots, could_run = left.popleft()
         if job.key in steps:
             is_done = steps[job.key].state is RunState.SUCCEEDED
-        else:  # the ledger is long, so it is read only for a job that could run
+        else:  # the ledger is long, so it is read only for a job that could run, perhaps before an edit
+            could_run = could_run or (last_change(job).at_ms or 0) > min(own_slots, default=0)
             is_done = could_run and _has_succeeded(state, job.key, own_slots)
         yield job, is_done
         for later in (state.jobs[uid] for uid in state.followers.get(job.key, ())):

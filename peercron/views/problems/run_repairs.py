@@ -11,7 +11,7 @@ from typing import Final
 from peercron.core.apply.flows.lifecycle import flow_to_repeat
 from peercron.core.apply.flows.retry_and_cancel import steps_of_retry
 from peercron.core.apply.runs import overlap_obstacle
-from peercron.core.apply.shards import shards_to_repeat
+from peercron.core.apply.shards import has_host_for_repeat, shards_to_repeat
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
 from peercron.core.commands import runs as commands
@@ -31,6 +31,7 @@ from peercron.core.queries.late_results import LATE_SUCCESS_LEVEL, has_succeeded
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
+from peercron.core.queries.revisions import find_revision
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.schedule.calendars import schedule_of
 from peercron.core.schedule.pairing import nearest_slot
@@ -206,17 +207,20 @@ def _retry(state: ClusterState, job: Job, run_id: str) -> Repair:
         return Look(job=job.key) if job.definition.mode is Mode.PARALLEL else RunJob(job.key)
     if queue_of_ended_run(job.definition, manual=known.manual):
         return Look(job=job.key)
-    if run is not None:
-        lacks_input = bool(run.payload_bytes) and run_id not in state.payloads
+    if run is not None:  # before an edit, the job may have taken items
+        then = find_revision(state, job, run.revision_number) or job
+        had_item = queue_of_ended_run(then.definition, manual=run.manual)
+        lacks_input = bool(had_item) or (bool(run.payload_bytes) and run_id not in state.payloads)
     else:  # a retry would run without the params of the event
         lacks_input = run_id.partition("/")[2].startswith("e") and not job.definition.after
-    if lacks_input:
+    # After an edit of `after`, the problem of a flow can outlast the success of its former step.
+    if lacks_input or (entry is not None and entry.outcome is RunState.SUCCEEDED):
         return Look(run=run_id)
     alone = run is not None and run.flow == ALONE and not flow_to_repeat(state, job, run_id)
     if not _may_be_partly_done(state, job, run_id):
         return RetryRun(job.key, run_id, alone)
     shards = shards_to_repeat(state, job, run_id)
-    if run is None or isinstance(shards, Refused):
+    if run is None or isinstance(shards, Refused) or not has_host_for_repeat(state, job, shards):
         return Look(run=run_id)
     repeats_success = any(
         is_shard_done(each, LATE_SUCCESS_LEVEL) and not is_shard_done(each, state.level) for each in run.ended

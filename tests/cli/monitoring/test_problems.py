@@ -15,7 +15,7 @@ from peercron.core.commands.alerts import SetChannel
 from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind
-from peercron.core.model.policies import Require
+from peercron.core.model.policies import Mode, Require
 from peercron.core.names import short_name
 from peercron.views.repair_texts import repair_text
 from tests.cli.conftest import Shell
@@ -305,3 +305,39 @@ def test_the_failure_of_a_deleted_job_is_not_blamed_on_a_new_job_of_that_name(cl
     cluster.do(DeleteJob("default/backup"))
     cluster.add(JOBS["runs"][0])
     assert "the job has been deleted" in cluster.run("peercron report --since 2027-01-15T00:00:00Z").stdout
+
+
+@pytest.mark.parametrize("hosts", [{"workers": ("web",), "nodes": ("w1", "w3")}, {}])
+def test_no_retry_is_offered_for_shards_whose_hosts_the_job_no_longer_has(cluster: TroubledCluster, hosts) -> None:
+    cluster.add(*JOBS["shards"])
+    run_id = fail_once(cluster, "patch", "w2.1").split()[3]
+    cluster.add(definition("patch", trigger=HOURLY, mode=Mode.PARALLEL, **hosts))
+    assert home(cluster) == {("default/patch", f"peercron run show {run_id}")}
+
+
+def test_a_step_that_has_left_its_flow_is_not_retried_after_its_success(cluster: TroubledCluster) -> None:
+    cluster.add(*JOBS["flows"])
+    command = fail_once(cluster, "spread", "w2.1")
+    cluster.add(definition("rates", trigger=HOURLY))  # now load is a join
+    repair(cluster, command)
+    for _ in range(3):
+        for _, command in home(cluster):
+            repair(cluster, command)
+    assert [times for (name, *_), times in cluster.successes.items() if name == "load"] == [1]
+
+
+def test_the_note_names_a_job_that_has_become_a_later_step_since_its_success(cluster: TroubledCluster) -> None:
+    cluster.add(*JOBS["runs"])
+    fail_once(cluster, "sync")
+    cluster.add(step("backup", "sync"))
+    assert views_without(cluster, "also repeats backup") == []
+
+
+def test_the_run_of_an_item_is_not_retried_when_its_job_no_longer_takes_items(cluster: TroubledCluster) -> None:
+    cluster.add(*JOBS["items"])
+    cluster.do(PutItem("default", "mails", b"1"))
+    fail_once(cluster, "mail")
+    cluster.do(PauseJob("default/mail"))
+    assert views_without(cluster, "peercron queue replay mails (first resume mail)") == []
+    cluster.add(definition("mail", trigger=HOURLY))
+    assert [command for _, command in home(cluster) if "retry" in command] == []

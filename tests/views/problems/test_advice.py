@@ -27,8 +27,10 @@ from peercron.views.problems.repairs import (
     RetryFlow,
     RetryRun,
     RunJob,
+    repair_view,
 )
 from peercron.views.problems.run_repairs import repair_of_step
+from peercron.views.repair_texts import repair_text
 from tests.core.builders import (
     NOW,
     SECOND,
@@ -211,6 +213,9 @@ def test_a_flow_that_an_item_has_begun_is_repaired_by_its_queue() -> None:
     end_attempts(state, lambda run: True)
     assert repair(state) == repair_of_step(state, "default/load", NOW) == ReplayQueue("default/mail", KEY)
     assert repair(state).command == "peercron queue replay mail"
+    done(state, PauseJob(KEY))
+    assert repair_text(repair_view(repair(state))) == "peercron queue replay mail (first resume job)"
+    assert repair_text(None) == ""
 
 
 def test_a_run_whose_payload_was_dropped_is_not_retried() -> None:
@@ -293,3 +298,21 @@ def test_the_note_of_a_backfill_names_the_successes_of_its_flows() -> None:
     state.ended_flows.clear()
     state.ended_runs.clear()
     assert (repair(state).kind, repair(state).note) == ("backfill", "also repeats mail, which had succeeded")
+
+
+def test_failed_shards_are_not_retried_on_a_node_that_the_job_has_lost() -> None:
+    state = with_job("a", "b", mode=Mode.PARALLEL)
+    fired(state, NOW + SECOND)
+    end_attempts(state, lambda run: run.member == "id-a")
+    run_id = repair(state).run
+    put(state, mode=Mode.PARALLEL, nodes=("b",))
+    assert repair(state) == Look(run=run_id)
+
+
+def test_the_note_follows_a_night_to_its_join() -> None:
+    state = with_job()
+    put(state, "rates")
+    put(state, "invoice", trigger=ManualTrigger(), after=(KEY, "default/rates"), require=Require.ALL_DONE)
+    run_slots(state, "x")
+    done(state, PauseJob("default/invoice"))
+    assert repair(state).note == "first resume invoice"
