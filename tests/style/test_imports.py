@@ -25,7 +25,7 @@ BREAKS = (
     ("errors.py", "import peercron.core.model.jobs", LAYERS),
     ("formats/wire/__init__.py", "import peercron.consensus", LAYERS),
     ("consensus/__init__.py", "import peercron.execution", LAYERS),
-    ("execution/__init__.py", "import peercron.consensus", LAYERS),
+    ("execution/__init__.py", "import peercron.consensus", "execution does not use the consensus"),
     ("execution/__init__.py", "import peercron.node", LAYERS),
     ("node/node.py", "import peercron.daemon.http", LAYERS),
     ("cli/__init__.py", "import peercron.node", "the command line starts without the node's modules"),
@@ -70,7 +70,9 @@ def test_forbidden_imports_are_detected(tmp_path: Path) -> None:
     assert result.returncode != 0
     for file, line, contract in BREAKS:
         module = f"peercron/{file}".removesuffix(".py").removesuffix("/__init__").replace("/", ".")
-        found = result.stdout.partition(f"\n{contract}\n---")[2].partition("\n---")[0]
+        broken = result.stdout.partition("Broken contracts")[2]  # warnings have the same headings
+        found = broken.partition(f"\n{contract}\n---")[2].partition("\n---")[0]
+        found = " ".join(found.split())  # long lines are wrapped
         assert f"{module} -> {line.removeprefix('import ')} (l." in found, f"{line!r} in {file} was not detected"
 
 
