@@ -52,7 +52,9 @@ def parse_period(text: str, now: datetime, zone: tzinfo | None, *, is_future: bo
     named = zone_named(name) if rest else None
     try:
         return _period(text if named is None else rest.strip(), now, named or zone, is_future=is_future)
-    except (ValueError, OverflowError, OSError):
+    except (OverflowError, OSError):
+        raise ValueError(f"{text!r:.80} is too far away: it must be within the years 2 to 9998") from None
+    except ValueError:
         raise ValueError(f"{text!r:.80} is not {FORM}") from None
 
 

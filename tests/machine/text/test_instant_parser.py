@@ -32,7 +32,7 @@ def test_an_instant_of_the_past_is_read_as_people_write_it(text: str, instant: s
 
 @pytest.mark.parametrize(
     "text",
-    ["", "yesterday", "25:00", "8", "9999999d", "12-01", "9999-12-31", "0001-01-01", "UTC", "2026-12-01 Mars/Base"],
+    ["", "yesterday", "25:00", "8", "9999999d", "12-01", "0001-01-01", "UTC", "2026-12-01 Mars/Base"],
 )
 def test_other_texts_are_refused_with_the_accepted_form(text: str) -> None:
     with pytest.raises(ValueError, match="a duration like 8h"):
@@ -73,3 +73,8 @@ def test_clock_changes(berlin: ZoneInfo | None, text: str, first: str, last: str
 def test_between_the_two_occurrences_of_a_time_the_next_one_is_the_second(berlin: ZoneInfo | None) -> None:
     between = datetime(2026, 10, 25, 0, 45, tzinfo=UTC)
     assert parse_period("02:30", between, berlin, is_future=True).first == between + timedelta(minutes=45)
+
+
+def test_a_date_at_the_end_of_time_is_refused_as_too_far_away():
+    with pytest.raises(ValueError, match="too far away"):
+        parse_period("9999-12-31", datetime(2026, 1, 1, tzinfo=UTC), UTC)
