@@ -9,11 +9,11 @@ if TYPE_CHECKING:
 
 
 def repair_text(repair: RepairView | None) -> str:
-    """Return the command of a repair with its note, for people, or "" if there is no repair.
+    """Return the command of a repair with its note as a comment of the shell, or "" if there is no repair.
 
     >>> repair_text({"kind": "retry_flow", "command": "peercron flow retry 7/m9", "note": "first resume load"})
-    'peercron flow retry 7/m9 (first resume load)'
+    'peercron flow retry 7/m9 # first resume load'
     """
     if repair is None:
         return ""
-    return repair["command"] + (f" ({repair['note']})" if "note" in repair else "")
+    return repair["command"] + (f" # {repair['note']}" if "note" in repair else "")

@@ -237,9 +237,9 @@ def test_all_views_name_the_successes_that_a_repair_repeats(cluster: TroubledClu
         step("invoice", "extract", "rates", require=Require.ALL_DONE),
     )
     command = fail_once(cluster, failing)
-    note = f"{command} (also repeats {', '.join(repeated)}, which had succeeded)"
+    note = f"{command} # also repeats {', '.join(repeated)}, which had succeeded"
     assert views_without(cluster, note) == []
-    assert "(also repeats" in cluster.run("peercron flow list").output
+    assert "# also repeats" in cluster.run("peercron flow list").output
     repair(cluster, command)
     assert [name for (name, *_), times in cluster.successes.items() if times > 1] == repeated
 
@@ -338,6 +338,6 @@ def test_the_run_of_an_item_is_not_retried_when_its_job_no_longer_takes_items(cl
     cluster.do(PutItem("default", "mails", b"1"))
     fail_once(cluster, "mail")
     cluster.do(PauseJob("default/mail"))
-    assert views_without(cluster, "peercron queue replay mails (first resume mail)") == []
+    assert views_without(cluster, "peercron queue replay mails # first resume mail") == []
     cluster.add(definition("mail", trigger=HOURLY))
     assert [command for _, command in home(cluster) if "retry" in command] == []

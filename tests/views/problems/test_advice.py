@@ -214,7 +214,7 @@ def test_a_flow_that_an_item_has_begun_is_repaired_by_its_queue() -> None:
     assert repair(state) == repair_of_step(state, "default/load", NOW) == ReplayQueue("default/mail", KEY)
     assert repair(state).command == "peercron queue replay mail"
     done(state, PauseJob(KEY))
-    assert repair_text(repair_view(repair(state))) == "peercron queue replay mail (first resume job)"
+    assert repair_text(repair_view(repair(state))) == "peercron queue replay mail # first resume job"
     assert repair_text(None) == ""
 
 
