@@ -257,7 +257,7 @@ def _is_released(state: ClusterState, run: Run, attempt: Attempt) -> bool:
 
     If so, the attempt's process may be running already, although the node has not reported the start.
     """
-    return attempt.state is AttemptState.READY and not at_barrier(state, run)
+    return state.level >= TAKEOVER_LEVEL and attempt.state is AttemptState.READY and not at_barrier(state, run)
 
 
 def _retry(state: ClusterState, run: Run, *, released: bool) -> None:
