@@ -21,9 +21,18 @@ from tests.polling import until
 
 
 @pytest.fixture
-async def client(site: Site) -> AsyncIterator[Client]:
-    async with Client(site.url, label="batch", session_ttl="2s") as client:
+def session_ttl() -> str:
+    """The session outlasts a stall of the machine. The fake node would never expire one that its client has lost."""
+    return "60s"
+
+
+@pytest.fixture
+async def client(site: Site, session_ttl: str) -> AsyncIterator[Client]:
+    async with Client(site.url, label="batch", session_ttl=session_ttl) as client:
         yield client
+
+
+WAITS_FOR_A_RENEWAL = pytest.mark.parametrize("session_ttl", ["2s"])
 
 
 def sessions(site: Site) -> list[int]:
@@ -48,6 +57,7 @@ async def test_the_session_is_opened_by_the_first_lock(client: Client, site: Sit
     assert site.node.state.leases[delivery.token or 0].client == session
 
 
+@WAITS_FOR_A_RENEWAL
 async def test_one_renewal_serves_all_locks(client: Client, site: Site) -> None:
     async with client.lock("a"), client.lock("b"):
         index = site.node.state.index
@@ -89,6 +99,7 @@ async def test_a_lost_session_is_reported_to_all_its_holders(site: Site) -> None
             assert sessions(site) != [session]
 
 
+@WAITS_FOR_A_RENEWAL
 async def test_an_item_ends_with_its_session(client: Client, site: Site) -> None:
     await client.queue("mail").put(1)
     (item,) = await client.queue("mail").receive()
@@ -103,6 +114,7 @@ async def test_an_item_ends_with_its_session(client: Client, site: Site) -> None
     assert site.node.state.items["default/mail"][item.id].token == 0
 
 
+@WAITS_FOR_A_RENEWAL
 async def test_a_session_that_cannot_be_renewed_is_lost_in_time(client: Client, site: Site) -> None:
     async def work() -> None:
         async with client.lock("a") as lock:
@@ -114,6 +126,7 @@ async def test_a_session_that_cannot_be_renewed_is_lost_in_time(client: Client, 
         await work()
 
 
+@WAITS_FOR_A_RENEWAL
 async def test_the_next_renewal_reports_a_lock_that_the_cluster_released(client: Client, site: Site) -> None:
     async with client.lock("b") as other:
 
@@ -127,6 +140,7 @@ async def test_the_next_renewal_reports_a_lock_that_the_cluster_released(client:
         assert other.held
 
 
+@WAITS_FOR_A_RENEWAL
 async def test_a_renewal_by_a_node_that_is_behind_loses_no_lock(
     client: Client, site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
