@@ -58,14 +58,12 @@ def test_a_few_failed_tests_are_repeated_once(tmp_path, tests, times, calls, sta
 
 
 ALONE = """
-import os
-
-def test_beside_others():
-    assert "PYTEST_XDIST_WORKER" in os.environ
+def test_beside_others(worker_id):
+    assert worker_id != "master"
 
 @pytest.mark.alone
-def test_alone():
-    assert ("PYTEST_XDIST_WORKER" not in os.environ) == {passes}
+def test_alone(worker_id):
+    assert (worker_id == "master") == {passes}
 """
 
 
