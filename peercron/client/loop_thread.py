@@ -105,11 +105,12 @@ def _result(future: Future[T]) -> T:
 
 
 async def _cancel_all() -> None:
-    """Cancel all other tasks of this loop and wait until they have ended."""
+    """Cancel all other tasks of this loop, wait until they have ended, and close its generators."""
     tasks = asyncio.all_tasks() - {asyncio.current_task()}
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
+    await asyncio.get_running_loop().shutdown_asyncgens()
 
 
 async def _note_task(work: Coroutine[object, object, T], tasks: list[asyncio.Task[T]]) -> T:

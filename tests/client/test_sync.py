@@ -470,3 +470,20 @@ def test_a_client_that_refuses_its_arguments_leaves_no_thread() -> None:
     with pytest.raises(ConfigError):
         SyncClient("ftp://x")
     assert threading.enumerate() == before
+
+
+def test_closing_ends_a_generator_that_waits_for_its_reader():
+    ended = []
+
+    async def events():
+        try:
+            yield 1
+            yield 2
+        finally:
+            ended.append(True)
+
+    loop_thread = LoopThread()
+    reader = iterate(loop_thread, events())
+    assert next(reader) == 1
+    loop_thread.close()
+    assert ended
