@@ -140,3 +140,16 @@ def test_the_error_line_is_short_and_harmless(output: str, line: str) -> None:
     state, run = running()
     done(state, finished(run, AttemptState.FAILED, output_tail=output))
     assert told(state, notice("opened", "failed", run_id=run.id)).entries[0].details.error == line
+
+
+def test_a_repeated_message_lacks_only_a_repair_that_is_no_longer_needed() -> None:
+    state, run = running()
+    done(state, finished(run, AttemptState.FAILED, exit_code=1))
+    notices = list(state.notices["ops"].values())
+    first = told(state, *notices).text.splitlines()
+    done(state, RunJob(KEY))
+    place(state)
+    done(state, finished(only_run(state, "backup")))
+    again = told(state, *notices).text.splitlines()
+    assert [line.strip() for line in first if line not in again] == [f"repair: peercron run retry {run.id}"]
+    assert [line for line in again if line not in first] == []

@@ -92,6 +92,11 @@ def mailbox() -> Iterator[Mailbox]:
     found.controller.stop()
 
 
+def without_repairs(text: str) -> list[str]:
+    """Return the lines that a repeated message must keep. It must not advise a repair that has been done meanwhile."""
+    return [line for line in text.splitlines() if not line.lstrip().startswith("repair: ")]
+
+
 def named(texts: list[str], what: str) -> set[str]:
     """Return the names of the jobs in lines like "job j7 failed", where `what` is "failed"."""
     return {name for text in texts for name in re.findall(rf"^job (j\d+) {what}", text, re.MULTILINE)}
@@ -153,8 +158,10 @@ def test_each_of_a_thousand_problems_is_reported_while_leaders_are_killed(
         mails = {mail["Message-ID"]: mail.get_content() for mail in mailbox.mails}
         hooks = {each["id"]: each["text"] for each in web.messages}
         sent = Counter([mail["Message-ID"] for mail in mailbox.mails] + [each["id"] for each in web.messages])
-        assert all(mails[mail["Message-ID"]] == mail.get_content() for mail in mailbox.mails)
-        assert all(hooks[each["id"]] == each["text"] for each in web.messages)
+        for mail in mailbox.mails:
+            assert without_repairs(mail.get_content()) == without_repairs(mails[mail["Message-ID"]])
+        for each in web.messages:
+            assert without_repairs(each["text"]) == without_repairs(hooks[each["id"]])
         repeated = {id_ for id_, count in sent.items() if count > 1}
         print(f"{sent.total()} messages, {sent.total() - len(sent)} of them repeated; {kills} leaders killed")
         assert repeated, "no leader was killed while it waited for an answer"
