@@ -147,9 +147,9 @@ def test_a_repeated_message_lacks_only_a_repair_that_is_no_longer_needed() -> No
     done(state, finished(run, AttemptState.FAILED, exit_code=1))
     notices = list(state.notices["ops"].values())
     first = told(state, *notices).text.splitlines()
-    done(state, RunJob(KEY))
+    done(state, RunJob(KEY), NOW + HOUR)
     place(state)
-    done(state, finished(only_run(state, "backup")))
+    done(state, finished(only_run(state, "backup"), finished_ms=NOW + HOUR), NOW + HOUR)
     again = told(state, *notices).text.splitlines()
     assert [line.strip() for line in first if line not in again] == [f"repair: peercron run retry {run.id}"]
     assert [line for line in again if line not in first] == []
