@@ -161,6 +161,8 @@ def test_nodes_import_new_code_without_a_restart_and_keep_the_jobs_of_a_broken_m
     with cluster_in(tmp_path, size=2, flags=("--import", "news,mails"), forked=False) as cluster:
         one, two = cluster.nodes
         wait_for(lambda: periods() == {"news-job": "1h", "mails-job": "1h"}, "the jobs of both modules")
+        # The jobs may be those of n2. The answer comes when n1 has imported the modules too.
+        assert one.request("POST", "/v1/modules:reload", {"node": "n1"}, timeout=RELOAD_S)[0] == 200
         write("news", "2h")
         (tmp_path / "mails.py").write_text("raise ValueError('no mail server')")
         status, answer = one.request("POST", "/v1/modules:reload", {"node": "n2"}, timeout=RELOAD_S)
