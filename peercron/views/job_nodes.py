@@ -5,7 +5,8 @@ from __future__ import annotations
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition
 from peercron.core.model.runs import Run
-from peercron.core.placement.eligibility import definition_for_placement, ineligibility
+from peercron.core.placement.edited_jobs import definition_for_placement
+from peercron.core.placement.eligibility import ineligibility
 from peercron.core.queries.workers import nodes_for, worker_index
 
 
@@ -24,4 +25,4 @@ def lacks_node(state: ClusterState, run: Run) -> bool:
     """Return whether a run is waiting, and no online node may run it."""
     job = state.jobs.get(run.job_uid)
     is_waiting = run.id in state.unplaced and not run.posted
-    return job is not None and is_waiting and not has_eligible(state, definition_for_placement(job, run))
+    return job is not None and is_waiting and not has_eligible(state, definition_for_placement(state, job, run))

@@ -72,7 +72,9 @@ def _attempts(state: ClusterState) -> Iterator[str]:
             tokens[run.live_attempt.token] = run.id
         if run.live_attempt is not None and run.live_attempt.token == state.index:  # it was granted just now
             worker = state.workers.get(run.live_attempt.member)
-            groups = (run.definition if run.parent else state.jobs[run.job_uid].definition).workers
+            own, now = run.definition, state.jobs[run.job_uid].definition
+            is_edited = state.level >= 5 and (own.task, own.params) != (now.task, now.params)
+            groups = (own if run.parent or is_edited else now).workers
             if (worker.group not in groups or worker.removed) if worker else groups:
                 yield f"run {run.id} for the groups {groups} went to {run.live_attempt.member}"
     if tokens != state.shard_tokens:

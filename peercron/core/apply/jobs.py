@@ -365,6 +365,7 @@ def _edit(
         state.cursors[job.uid] = replace(cursor, after_ms=after_ms, next_ms=None, gap_walked=0, gap_fired=0)
     follow_edit_of_moves(state, job, present.definition)
     follow_upstreams(state, job, present.definition)
+    revisions.follow_default_params(state, job, present.definition)
     if definition.pool != present.definition.pool:
         for run in live_runs_and_shards(state, job.uid):
             leave_pool_queue(state, run)

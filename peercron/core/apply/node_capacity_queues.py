@@ -14,7 +14,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Run
 from peercron.core.placement import PARTICULAR, may_run
-from peercron.core.placement.eligibility import definition_for_placement
+from peercron.core.placement.edited_jobs import definition_for_placement
 
 
 def stop_waiting(state: ClusterState, run_id: str) -> None:
@@ -101,7 +101,7 @@ def _gets_work(state: ClusterState, member: Member) -> bool:
 
 def _could_take(state: ClusterState, member: Member, run: Run) -> bool:
     """Return whether a run that waits for room on other members may also wait for room on this one."""
-    definition = definition_for_placement(state.jobs[run.job_uid], run)
+    definition = definition_for_placement(state, state.jobs[run.job_uid], run)
     return not run.member and definition.mode not in PARTICULAR and may_run(state, member, definition)
 
 

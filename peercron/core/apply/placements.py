@@ -13,7 +13,6 @@ from peercron.core.commands.runs import PlaceRun
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
-from peercron.core.placement.missing_job_classes import class_missing_everywhere
 from peercron.core.queries.capacity import ROOM_LEVEL, awaited_members
 from peercron.core.queries.counted_shards import COUNTS_LEVEL
 from peercron.core.queries.locks import blocks_free_lock, must_join_lock_queue
@@ -46,7 +45,7 @@ def _is_simple(job: Job, run: Run) -> bool:
 def place_run(state: ClusterState, command: PlaceRun) -> Verdict:
     """Start the run if it can start now. Otherwise update why it waits, and in which queues.
 
-    If all nodes that could do the work have refused the run, the run fails.
+    If no node will ever take the run, for example because all have refused it, the run fails.
     """
     # Many plans can arrive for the shards of a run that has just ended. Each search would unpack all its shards.
     is_only_live = state.level >= COUNTS_LEVEL and "#" in command.run_id
@@ -81,7 +80,7 @@ def place_run(state: ClusterState, command: PlaceRun) -> Verdict:
     in_queue = in_pool_queue or awaited or blocks_free_lock(state, job, run)
     if not (in_queue or placement.placeable(state, job, run)):
         return Refused(state.index, Refusal.NOT_READY, placement.NO_NODE)
-    if why := class_missing_everywhere(state, run.definition or job.definition, run):
+    if why := placement.why_never(state, job, run):
         end(state, run, RunState.FAILED, shortened(why, REASON_LENGTH_MAX))
         advance(state, run.job_uid)
         return Done(state.index, state.last_token)

@@ -10,9 +10,11 @@ from typing import Any, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import REVISIONS_KEPT_BYTES, REVISIONS_KEPT_PER_JOB
-from peercron.core.model.jobs import Job
-from peercron.core.model.revisions import REVISIONS_LEVEL, Revision
+from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.params import merged
+from peercron.core.model.revisions import OWN_HOSTS_LEVEL, REVISIONS_LEVEL, Revision
 from peercron.core.queries.revisions import current_revision
+from peercron.core.queries.runs import live_runs
 from peercron.core.struct_rows import replace
 
 #: About the memory of a revision without its texts.
@@ -41,6 +43,21 @@ def as_next_revision(state: ClusterState, present: Job, job: Job, *, is_applied:
         is_applied=is_applied,
         restored=restored,
     )
+
+
+def follow_default_params(state: ClusterState, job: Job, before: Definition) -> None:
+    """Give the runs that have not begun the job's new default params, because they will get its new task too.
+
+    Only slots and steps of flows do so. The params of another run may have been given, and only look like defaults.
+    """
+    if state.level < OWN_HOSTS_LEVEL or job.definition.params == before.params:
+        return
+    for run in live_runs(state, job.uid):
+        flow, name = state.flows.get(run.flow), run.id.partition("/")[2]
+        is_of_schedule = name.isdecimal() or (run.manual and "-" in name)  # a slot, or one of a backfill
+        is_step = flow is not None and not run.manual
+        if run.definition is None and (is_of_schedule or is_step):
+            state.runs[run.id] = replace(run, params=merged(job.definition.params, flow.params if flow else ()))
 
 
 def forget_revisions(state: ClusterState, job_uid: str) -> None:

@@ -46,6 +46,7 @@ from peercron.core.model.params import Params, merged
 from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
 from peercron.core.placement import Choice
+from peercron.core.placement.edited_jobs import keeps_own_hosts, lost_checks
 from peercron.core.placement.failure_budget import is_over_budget
 from peercron.core.placement.missing_job_classes import untried_members
 from peercron.core.placement.modes.parallel import shard_reason
@@ -341,7 +342,7 @@ def use_room(state: ClusterState, member_id: str) -> None:
 def start(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> None:
     """Start an attempt of the run on the member that placement has chosen. `why`: the reason for the choice."""
     grant(state, job, run, member, why)
-    if not run.parent:
+    if not run.parent and not keeps_own_hosts(state, job, run):
         placement_history.remember(state, job, member)
 
 
@@ -349,7 +350,7 @@ def _start_shards(state: ClusterState, job: Job, run: Run) -> None:
     """Create the shards of the run. If no node is available, the run waits instead."""
     definition = run.definition or job.definition
     candidates = untried_members(state, definition, run, placement.eligible_for_shards(state, definition))
-    if candidates and shards.create_shards(state, job, run, candidates):
+    if candidates and not lost_checks(state, job, run) and shards.create_shards(state, job, run, candidates):
         leave_pool_queue(state, run)
         if state.level >= SHARED_LEVEL:
             leave_lock_queue(state, run)

@@ -13,6 +13,8 @@ from peercron.core.model.jobs import Definition
 
 #: From this feature level on, the state keeps revisions. A job from an earlier level begins with number 1.
 REVISIONS_LEVEL: Final = 4
+#: From this feature level on, a run whose task was edited keeps its hosts too; see `placement.edited_jobs`.
+OWN_HOSTS_LEVEL: Final = 5
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,9 +10,9 @@ from peercron.core.model.members import Member
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import Run
 from peercron.core.model.workers import queue_of_group
+from peercron.core.placement.edited_jobs import definition_for_placement, lost_checks
 from peercron.core.placement.eligibility import (
     WAITING_SHARDS_LEVEL,
-    definition_for_placement,
     eligible,
     eligible_for_shards,
     ineligibility,
@@ -48,6 +48,7 @@ __all__ = [
     "members_to_wait_for",
     "no_node",
     "placeable",
+    "why_never",
 ]
 
 NO_NODE = coded("no_node")
@@ -58,7 +59,9 @@ BUSY = frozenset({"all_nodes_busy", "node_busy"})
 
 def choose(state: ClusterState, job: Job, run: Run) -> Choice:
     """Choose the member for the run's next attempt, or say what the run waits for."""
-    job = _job_for_placement(job, run)
+    if why := lost_checks(state, job, run):
+        return Choice(None, why)
+    job = _job_for_placement(state, job, run)
     online = _online(state, job, run)
     if not online and (pinned := find_node(state, run.member)):
         reason = ineligibility(state, job.definition, pinned)
@@ -90,9 +93,15 @@ def no_node(definition: Definition) -> str:
     return coded("no_worker_online", ", ".join(definition.workers)) if definition.workers else NO_NODE
 
 
-def _job_for_placement(job: Job, run: Run) -> Job:
+def _job_for_placement(state: ClusterState, job: Job, run: Run) -> Job:
     """Return the job with the definition that decides where the run goes."""
-    return replace(job, definition=definition_for_placement(job, run)) if run.parent else job
+    definition = definition_for_placement(state, job, run)
+    return job if definition is job.definition else replace(job, definition=definition)
+
+
+def why_never(state: ClusterState, job: Job, run: Run) -> str:
+    """Return why no node will ever take the run, so that it must fail. Return "" if one may."""
+    return lost_checks(state, job, run) or class_missing_everywhere(state, run.definition or job.definition, run)
 
 
 def members_to_wait_for(state: ClusterState, job: Job, run: Run) -> tuple[str, ...]:
@@ -145,18 +154,18 @@ def _online(state: ClusterState, job: Job, run: Run) -> list[Member]:
 def placeable(state: ClusterState, job: Job, run: Run) -> bool:
     """Return whether the planner should place the run now.
 
-    True if a member can take the run. Also true if all candidates have refused the run: the planner must then propose
+    True if a member can take the run. Also true if none ever will (`why_never`): the planner must then propose
     PlaceRun so that the run fails.
     """
     definition = run.definition or job.definition
     if definition.mode in SHARED and not run.parent and state.level >= WAITING_SHARDS_LEVEL:
         online: Sequence[Member] = eligible_for_shards(state, definition)
     else:
-        online = _online(state, _job_for_placement(job, run), run)
+        online = _online(state, _job_for_placement(state, job, run), run)
     online = untried_members(state, definition, run, online)
     if definition.order:  # mode parallel: only the members in `order` get shards
         online = [member for member in online if member.info.name in definition.order]
-    return bool(online or class_missing_everywhere(state, definition, run))
+    return bool(online or why_never(state, job, run))
 
 
 MODES: dict[Mode, Callable[[ClusterState, Job, Run, Sequence[Member]], Choice]] = {

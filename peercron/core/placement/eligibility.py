@@ -7,10 +7,9 @@ from dataclasses import replace
 from peercron.core.cluster_state import ClusterState
 from peercron.core.expressions.node_filter import matches
 from peercron.core.feature_level import LEVEL, level_of
-from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member, Role
 from peercron.core.model.policies import Concurrency, Losers, Mode
-from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.workers import Worker
 from peercron.core.queries.capacity import node_full
@@ -21,14 +20,6 @@ from peercron.core.reasons import coded
 #: From this feature level on, members that have reached the job's limit per node also get a shard of a new run. The
 #: shard waits until its member is below the limit. At lower feature levels, these members do not take part in the run.
 WAITING_SHARDS_LEVEL = 3
-
-
-def definition_for_placement(job: Job, run: Run) -> Definition:
-    """Return the definition that decides which members can take the run's next attempt.
-
-    This is the job's current definition, even for a retry. Only a shard uses the definition with which its run began.
-    """
-    return run.definition if run.parent and run.definition is not None else job.definition
 
 
 def eligible(state: ClusterState, definition: Definition) -> list[Member]:

@@ -19,7 +19,8 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import ClassTask, CommandTask
-from peercron.core.placement.eligibility import definition_for_placement, is_candidate
+from peercron.core.placement.edited_jobs import definition_for_placement
+from peercron.core.placement.eligibility import is_candidate
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.workers import each_node_for
 from peercron.core.reasons import coded, joined
@@ -72,8 +73,7 @@ def class_missing_everywhere(state: ClusterState, definition: Definition, run: R
     last = run.attempts[-1] if run.attempts else None
     if last is None or last.state is not AttemptState.REFUSED:
         return ""
-    # Except for a shard, the current definition decides which nodes are candidates, even if it has changed.
-    now = definition_for_placement(state.jobs[run.job_uid], run)
+    now = definition_for_placement(state, state.jobs[run.job_uid], run)
     pinned = find_node(state, run.member)
     nodes = [pinned] if pinned is not None and is_candidate(state, now, pinned) else each_node_for(state, now)
     if not all(refused(run, member) for member in nodes if is_candidate(state, now, member)):

@@ -25,6 +25,7 @@ from peercron.core.limits import ATTEMPTS_MAX
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee, Losers, Mode, Quorum
 from peercron.core.model.runs import AttemptState, Run, RunState, Shard
+from peercron.core.placement.edited_jobs import lost_checks
 from peercron.core.placement.eligibility import exclusion
 from peercron.core.placement.failure_budget import is_over_budget, outcome_by_budget
 from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL, is_missed, shard_name, substitute, success_without
@@ -268,7 +269,10 @@ def substitute_for(state: ClusterState, shard: Run) -> str:
     """Return the id of the member that takes the shard over, or "" if there is none; see `substitute`."""
     definition = shard.definition
     assert definition is not None, "a shard has a definition from its creation on"
-    return substitute(state, definition, shard, members_of(state, state.runs[shard.parent])) if definition.count else ""
+    job = state.jobs.get(shard.job_uid)
+    if not definition.count or (job is not None and lost_checks(state, job, shard)):
+        return ""
+    return substitute(state, definition, shard, members_of(state, state.runs[shard.parent]))
 
 
 def members_of(state: ClusterState, run: Run) -> set[str]:

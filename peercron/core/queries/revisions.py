@@ -7,9 +7,10 @@ from typing import NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.model.revisions import REVISIONS_LEVEL, Revision
-from peercron.core.model.runs import Run
+from peercron.core.model.revisions import OWN_HOSTS_LEVEL, REVISIONS_LEVEL, Revision
+from peercron.core.model.runs import Run, RunState
 from peercron.core.model.task_kinds import ApplicationTask
+from peercron.core.queries.runs import live_runs
 
 
 class Change(NamedTuple):
@@ -70,6 +71,24 @@ def restored_definition(job: Job, revision: Revision) -> Definition:
     if isinstance(present.task, ApplicationTask):
         return replace(definition, task=present.task, description=present.description)
     return definition
+
+
+def has_other_task(state: ClusterState, run: Run, definition: Definition) -> bool:
+    """Return whether the run began with another task than this definition has. Default params count as the task."""
+    own = run.definition
+    if own is None or own is definition or state.level < OWN_HOSTS_LEVEL:
+        return False
+    return (own.task, own.params) != (definition.task, definition.params)
+
+
+def waiting_on_own_revision(state: ClusterState, job: Job, definition: Definition) -> int:
+    """Return how many runs wait for an attempt, and keep their own task and hosts if the job gets this definition."""
+    return sum(has_other_task(state, run, definition) and _waits(state, run) for run in live_runs(state, job.uid))
+
+
+def _waits(state: ClusterState, run: Run) -> bool:
+    parts = (state.runs.get(f"{run.id}#{n}") for n in reversed(range(run.shards)))
+    return run.state is RunState.QUEUED or any(part is not None and part.state is RunState.QUEUED for part in parts)
 
 
 def number_for_run(state: ClusterState, job: Job, run: Run | None = None) -> int:

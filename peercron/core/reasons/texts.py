@@ -47,6 +47,10 @@ TEXTS: Final[dict[str, str]] = {
     "all_nodes_busy": "all eligible nodes have as much work as they can take now",
     "shard_before": "the run's shard for node {0} must be assigned first",
     "node_busy": "{0} has as much work as it can take now",
+    "checks_edited": (
+        "the job has got another task, and the health checks of revision {0} no longer run on its hosts; "
+        "`peercron run retry` runs the new revision"
+    ),
     "no_node_with_class": "no eligible node that is online has {0}",
     "no_node_with_room": "no eligible node that is online has room for another attempt of the job (concurrency.per_node = {0})",
     "waits_for_node": "waits for node {0}, on which the job's trigger fired",
@@ -135,6 +139,7 @@ TEXTS: Final[dict[str, str]] = {
     "no_partner": "{0} has no run for this night: its slot is {1:instant}",
     "partner_too_new": "{0} was created after its slot for this night, {1:instant}",
     "no_unscheduled_partner": "{0} has no schedule, and no run of it began near this slot",
+    "flow_edited": "`after` was edited while the flow ran, and {0} is not part of this flow",
     "join_edited": "`after` was edited while the job waited for the other runs of this night",
     "join_ends_max": "the end of {0} was dropped: at most {1} ends with {2} bytes of results can wait for a job",
     "join_runs_max": "{0} runs of the job were waiting already, which is the limit",
@@ -174,6 +179,8 @@ TEXTS: Final[dict[str, str]] = {
     "over_older_slot": "run {0} succeeded, but not for the newest slot",
     "over_failed": "run {0} failed",
     "over_timed_out": "run {0} timed out",
+    "over_step_deleted": "step {0} was deleted, and no other step is left to retry",
+    "over_step_succeeded": "its former step {0} has succeeded in run {1}",
     "over_not_needed": "a retry of the steps before it has made the failed step needless",
     "over_cancelled": "run {0} was cancelled",
     "over_lost": "run {0} was lost",

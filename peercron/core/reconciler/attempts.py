@@ -14,6 +14,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import AttemptState
 from peercron.core.placement import eligible
+from peercron.core.placement.edited_jobs import definition_for_placement
 from peercron.core.queries.member_names_and_sessions import node_of
 from peercron.core.reconciler.assignments import Assignment, Assignments
 
@@ -114,7 +115,8 @@ def can_give_back(state: ClusterState, member_id: str, run_id: str) -> bool:
     run = state.runs[run_id]
     if run.member or any(each.member == member_id and each.started_ms is None for each in run.attempts[:-1]):
         return False
-    return any(member.info.id != member_id for member in eligible(state, state.jobs[run.job_uid].definition))
+    definition = definition_for_placement(state, state.jobs[run.job_uid], run)
+    return any(member.info.id != member_id for member in eligible(state, definition))
 
 
 def _superseded(assigned: Assignments, running: Collection[tuple[str, int]]) -> list[tuple[str, int]]:

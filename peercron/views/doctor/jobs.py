@@ -10,7 +10,8 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
-from peercron.core.placement.eligibility import definition_for_placement, exclusion, is_candidate
+from peercron.core.placement.edited_jobs import definition_for_placement
+from peercron.core.placement.eligibility import exclusion, is_candidate
 from peercron.core.queries.health_checks import health_problem
 from peercron.core.queries.packed_runs import unpack_entry
 from peercron.core.queries.workers import nodes_for
@@ -70,7 +71,7 @@ def of_waiting(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
             what = f"run {run.id} has waited for {span(now_ms - since_ms)}: {reason}"
             what += f"; {cause}" if (cause := disconnection(state, run, now_ms)) else ""
             # A wait for a lock or a pool can be intended. A run that no node can take is a problem.
-            found = note if has_eligible(state, definition_for_placement(job, run)) else warning
+            found = note if has_eligible(state, definition_for_placement(state, job, run)) else warning
             yield found("run_waits", f"job {run.job_key}", what, f"peercron job explain {short_name(run.job_key)}")
 
 
@@ -103,7 +104,9 @@ def _unstarted(state: ClusterState, job: Job, now_ms: int) -> Iterator[Finding]:
         return
     skipped = _count_skipped_slots(state, job, due_ms(waiting))
     count = sum(run.state is RunState.QUEUED for run in live) + skipped
-    if count >= UNSTARTED_IN_ROW and (reasons := _ineligible_nodes(state, definition_for_placement(job, waiting))):
+    if count >= UNSTARTED_IN_ROW and (
+        reasons := _ineligible_nodes(state, definition_for_placement(state, job, waiting))
+    ):
         others = f"; {counted(len(reasons) - 1, 'more node')} cannot run it either" if len(reasons) > 1 else ""
         more = " or more" if skipped == ENTRIES_EXAMINED else ""
         what = f"the last {count}{more} slots were not started, because no node can run the job: {reasons[0]}{others}"

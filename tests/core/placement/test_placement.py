@@ -19,9 +19,9 @@ from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.placement import choose, eligible, ineligibility, may_run, members_to_wait_for, placeable
+from peercron.core.placement.edited_jobs import definition_for_placement
 from peercron.core.placement.eligibility import (
     WAITING_SHARDS_LEVEL,
-    definition_for_placement,
     eligible_for_shards,
     is_candidate,
 )
@@ -243,12 +243,13 @@ def test_a_node_with_as_many_attempts_of_the_job_as_allowed_gets_a_shard_that_wa
     assert "".join(node.info.name for node in eligible_for_shards(state, job.definition)) == "b"
 
 
-def test_only_a_shard_is_placed_by_the_definition_with_which_its_run_began() -> None:
-    job, before = put(cluster("a")), definition(description="before")
+def test_while_the_task_stays_only_a_shard_is_placed_by_the_definition_with_which_its_run_began() -> None:
+    state = cluster("a")
+    job, before = put(state), definition(description="before")
     for parent, begun, expected in (
         ("", None, job.definition),
         ("", before, job.definition),
         ("1/1", None, job.definition),
         ("1/1", before, before),
     ):
-        assert definition_for_placement(job, replace(RUN, parent=parent, definition=begun)) is expected
+        assert definition_for_placement(state, job, replace(RUN, parent=parent, definition=begun)) is expected
