@@ -83,6 +83,7 @@ class Change(Preview, Draft):
     in_words: the job's schedule in words; only the first 200 new or changed jobs have `in_words`, `next` and `notes`
     next: times of the next runs; a cron schedule uses its own time zone, other schedules use UTC
     notes: probable mistakes in the job's definition, and how the runs of upstream jobs in different flows are paired
+    waiting_runs: number of runs that wait for a further attempt, and keep their old task and hosts; missing: none
     definition: the job as JSON, without default values; only a plan with ?draft=1 has this and the following fields
     toml: the job as a jobs.toml
     summary: the change in a few words
@@ -96,6 +97,7 @@ class Change(Preview, Draft):
     job: Key
     action: Literal["create", "update", "delete", "unchanged"]
     fields: NotRequired[dict[str, tuple[Any, Any]]]
+    waiting_runs: NotRequired[Count]
 
 
 class Plan(TypedDict):

@@ -12,6 +12,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import PutJob, StageJobs
 from peercron.core.feature_level import SINCE, objection
 from peercron.core.model.jobs import Job
+from peercron.core.queries.revisions import waiting_on_own_revision
 from peercron.core.reasons import words
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.interfaces import CLOCK
@@ -34,6 +35,7 @@ from peercron.formats.jobspec.parse import JobsDocument, JobSpec, document_steps
 from peercron.formats.jobspec.references import with_references_apart
 from peercron.formats.jobspec.render import render_head, render_job
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
+from peercron.units import counted
 
 #: Largest job file. The usual limit for bodies, `app.BODY_BYTES_MAX`, is lower.
 FILE_BYTES_MAX = 32 * 1024 * 1024
@@ -81,6 +83,7 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
     previewed.update(preview(state, spec.definition, now_ms, uid, new=job is None, runs=DRAFT_RUNS_SHOWN))
     detailed: api.Draft = change
     detailed.update(await draft_details(state, spec, job, now_ms, query.timezone))
+    _note_waiting_runs(state, job, spec, change)
     return change
 
 
@@ -155,7 +158,18 @@ async def _changes(
         uid = state.job_uids.get(change["job"], "")
         previewed: api.Preview = change
         previewed.update(preview(state, planned[change["job"]], now_ms, uid, new=not uid, planned=planned))
+    async for change in iterate_cooperatively(changed):
+        _note_waiting_runs(state, find(state, change["job"]), specs[change["job"]], change)
     return changes
+
+
+def _note_waiting_runs(state: ClusterState, job: Job | None, spec: JobSpec, change: api.Change) -> None:
+    """Add to the change how many waiting runs it does not reach, because they have begun with another task."""
+    if job is None or not (count := waiting_on_own_revision(state, job, spec.definition)):
+        return
+    keep = "keeps the task and the hosts with which it" if count == 1 else "keep the task and the hosts with which they"
+    note = f"{counted(count, 'waiting run')} {keep} began; `peercron run cancel` ends a run"
+    change["waiting_runs"], change["notes"] = count, [*change.get("notes", ()), note]
 
 
 def _differences(state: ClusterState, specs: dict[str, JobSpec], owned: list[Job]) -> Iterator[api.Change]:

@@ -46,6 +46,19 @@ async def test_plan_lists_the_changes_without_making_them(site: Site) -> None:
     assert site.node.state.index == index
 
 
+@pytest.mark.parametrize("path", ["/v1/plan", "/v1/plan?draft=1&replaces=hello", "/v1/apply"])
+async def test_plan_and_apply_count_the_waiting_runs_that_keep_their_old_task(site: Site, path: str) -> None:
+    job = {"name": "hello", "shell": "wipe", "retry": {"max": 3}}
+    await site.ask("POST", "/v1/apply", {"jobs": [job]})
+    await site.node.finish_attempt((await site.run_job())["id"], exit_code=1)
+    (change,) = (await site.ask("POST", "/v1/plan", {"jobs": [job | {"nodes": ["prod"]}]})).json["changes"]
+    assert "waiting_runs" not in change, "the run follows new hosts"
+    edited = job | {"shell": "check", "nodes": ["prod"]}
+    (change,) = (await site.ask("POST", path, edited if "draft" in path else {"jobs": [edited]})).json["changes"]
+    assert change["waiting_runs"] == 1
+    assert change["notes"][-1].startswith("1 waiting run keeps the task and the hosts with which it began")
+
+
 async def test_next_runs_are_in_the_time_zone_of_the_job_and_leave_out_excluded_days(site: Site) -> None:
     await site.ask("PUT", "/v1/calendars/weekend", {"days": ["sat", "sun"]})
     job = B | {"timezone": "Europe/Berlin", "calendar": {"exclude": ["weekend"]}}
