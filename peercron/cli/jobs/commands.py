@@ -347,8 +347,12 @@ def backfill(name: str, from_: GivenTime, to: GivenTime, dry_run: bool, force: b
         return
     for slot in row["slots"]:
         click.echo(options.zone.word(slot, "milliseconds"))
+    excluded = row.get("excluded", [])
+    for day in excluded:
+        print_message(options, f"left out: {day['reason']}")
     result = "would be run" if dry_run else "will be run"
     left_out = f"; {len(row['left_out'])} left out (already succeeded or still active)" if row["left_out"] else ""
+    left_out += f"; {counted(len(excluded), 'day')} left out by calendars" if excluded else ""
     zone = f" in {options.zone.name}" if row["slots"] and {options.zone.name, zone_of_host().name} != {"UTC"} else ""
     print_message(options, f"{counted(len(row['slots']), 'slot')}{zone} {result}{left_out}")
 

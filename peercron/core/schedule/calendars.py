@@ -140,6 +140,12 @@ def day_of(trigger: Trigger, at_ms: int) -> date:
     return datetime.fromtimestamp(at_ms // 1_000, UTC).astimezone(zone_of(trigger)).date()
 
 
+def end_of_day_ms(trigger: Trigger, at_ms: int) -> int:
+    """Return the last instant of the day of `at_ms`, in the time zone of the schedule."""
+    tomorrow = datetime.combine(day_of(trigger, at_ms) + timedelta(days=1), time(), zone_of(trigger))
+    return max(at_ms, int(tomorrow.timestamp()) * 1_000 - 1)
+
+
 def schedule_of(job: Job, calendars: Mapping[str, Rules]) -> Schedule:
     """Return the source of the job's slots. Use it instead of the trigger, which knows nothing of moved slots."""
     definition = job.definition

@@ -7,7 +7,7 @@ get a new slot on a later day. So the cursor remembers the newest origin, and su
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from datetime import datetime, time, timedelta
+from datetime import datetime, timedelta
 
 from peercron.core.limits import MOVE_DAYS_MAX
 from peercron.core.model.jobs import Cursor, Job
@@ -16,6 +16,7 @@ from peercron.core.schedule.calendars import (
     EPOCH_DAY,
     Rules,
     day_of,
+    end_of_day_ms,
     included_slot_from,
     left_out,
     next_included_slot,
@@ -75,9 +76,7 @@ def upcoming_slot_of(job: Job, cursor: Cursor, calendars: Mapping[str, Rules]) -
     """Return the first slot from the cursor's next one on that is not skipped. Raises ScheduleError."""
     slot_ms = included_slot_from(job, calendars, cursor.next_ms)
     while slot_ms is not None and _is_repeated(job, cursor, calendars, slot_ms):
-        trigger = job.definition.trigger
-        tomorrow = datetime.combine(day_of(trigger, slot_ms) + timedelta(days=1), time(), zone_of(trigger))
-        slot_ms = next_included_slot(job, calendars, max(slot_ms, int(tomorrow.timestamp()) * 1_000 - 1))
+        slot_ms = next_included_slot(job, calendars, end_of_day_ms(job.definition.trigger, slot_ms))
     return slot_ms
 
 

@@ -41,7 +41,7 @@ export function backfill(key, range) {
     },
     async preview(values) {
       /** @type {Api.Backfilled} */
-      const { slots, left_out } = await write(path, { ...bodyOf(values), dry_run: true }, { tries: 3 });
+      const { slots, left_out, excluded } = await write(path, { ...bodyOf(values), dry_run: true }, { tries: 3 });
       const left = left_out.length
         ? ` ${counted(left_out.length, "slot has", "slots have")} succeeded or still run.`
         : "";
@@ -50,6 +50,7 @@ export function backfill(key, range) {
         { class: "muted" },
         slots.length ? `${counted(slots.length, "slot")} will run.` : "No slot of this range needs to run.",
         left,
+        excluded ? ` The job's calendars leave out ${counted(excluded.length, "day")}.` : "",
       );
       const list =
         slots.length > 0 &&

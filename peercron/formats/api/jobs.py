@@ -362,18 +362,30 @@ class BackfillBody(JsonObject, kw_only=True):
     to: Annotated[InputInstant, parsed_by(_instant)]
 
 
+class ExcludedDay(TypedDict):
+    """A day whose slots the job's calendars leave out.
+
+    day: such as 2026-12-25, in the job's time zone
+    """
+
+    day: str
+    reason: str
+
+
 class Backfilled(TypedDict):
     """The slots and the runs of a backfill.
 
     slots: slots that run; for a dry run: slots that would run
     left_out: slots that do not run again, because they have succeeded with all later steps, or are still live
     runs: ids of the runs; empty for a dry run
+    excluded: days of the range that the job's calendars leave out, if there are any
     """
 
     job: Key
     slots: list[Instant]
     left_out: list[Instant]
     runs: list[str]
+    excluded: NotRequired[list[ExcludedDay]]
 
 
 class JobFilters(Query):

@@ -33,9 +33,9 @@ from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slo
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
 from peercron.core.queries.revisions import find_revision
 from peercron.core.queries.runs import find_entry, find_run, live_runs
-from peercron.core.schedule.calendars import schedule_of
+from peercron.core.schedule.job_slots import slots_in_range
 from peercron.core.schedule.pairing import nearest_slot
-from peercron.core.schedule.slots import ScheduleError, slots_between
+from peercron.core.schedule.slots import ScheduleError
 from peercron.views.json_rows import instant
 from peercron.views.problems.open_slots import OpenSlot, Slots
 from peercron.views.problems.repairs import (
@@ -104,8 +104,8 @@ def _repair_of_newest(state: ClusterState, job: Job, slots: Slots, wanted: list[
 def _slots_of_backfill(state: ClusterState, job: Job, slots: Slots, wanted: list[OpenSlot]) -> list[int]:
     """Return the newest open slots, newest first, whose range has no other slot that a backfill would run.
 
-    A backfill leaves out successes. But it runs a slot that a pause or a calendar has skipped, all shards of a slot,
-    and the first step of a flow whose later step has failed.
+    A backfill leaves out successes and excluded days. But it runs a slot that a pause has skipped, all shards of a
+    slot, and the first step of a flow whose later step has failed.
     """
     by_slot = {slot.slot_ms: slot for slot in wanted}
     last_ms = wanted[0].slot_ms
@@ -133,8 +133,9 @@ def _slots_of_backfill(state: ClusterState, job: Job, slots: Slots, wanted: list
 def scheduled_slots(state: ClusterState, job: Job, first_ms: int, last_ms: int) -> tuple[int, ...]:
     """Return the slots that a backfill of this range has. Empty: there are none, or more than it accepts."""
     with suppress(ScheduleError):
-        found = slots_between(schedule_of(job, state.calendars), first_ms - 1, last_ms, job.uid, QUEUED_SLOTS_MAX + 1)
-        return found if len(found) <= QUEUED_SLOTS_MAX else ()
+        cursor = state.cursors[job.uid]
+        found = slots_in_range(job, cursor, state.calendars, first_ms=first_ms, last_ms=last_ms, limit=QUEUED_SLOTS_MAX)
+        return found.slots if found.cut_at_ms is None else ()
     return ()
 
 

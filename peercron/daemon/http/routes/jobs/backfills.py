@@ -13,8 +13,8 @@ from peercron.core.commands.runs import Backfill
 from peercron.core.limits import QUEUED_SLOTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.queries.runs import find_run
-from peercron.core.schedule.calendars import schedule_of
-from peercron.core.schedule.slots import slots_between
+from peercron.core.reasons import words
+from peercron.core.schedule.job_slots import EXCLUDED_DAYS_MAX, SlotRange, slots_in_range
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.interfaces import CLOCK, node_of
@@ -31,6 +31,8 @@ from peercron.views import json_rows
 async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Backfilled]:
     """Run a job for its past slots between `from` and `to` (both inclusive).
 
+    Days that the job's calendars exclude never run; `excluded` lists them.
+
     Slots with a live run are left out. Unless `force` is set, a slot is also left out if it has succeeded with all
     later steps of its flow, or if one of these steps is live. If the ledger and the history no longer tell that, the
     request is refused with `conflict`. `dry_run` only lists the slots.
@@ -41,7 +43,8 @@ async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Ba
     is_retry = not body.dry_run and await was_committed_before(request)
     state = await fresh_state(request)
     job, judged_index = find_job(state, job_key(request)), state.index
-    slots = _slots(request, job, body)
+    found = _slots(request, job, body)
+    slots = found.slots
     if body.force or is_retry:  # a retry gets the result of its first try, whatever its command says
         chosen = slots_to_run(state, job, slots, force=body.force)
         command = Backfill(job.key, slots, body.force, body.at_once)
@@ -49,14 +52,14 @@ async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Ba
         chosen = await unsuccessful_slots(node_of(request), job, slots)
         command = _judged(state, job, Backfill(job.key, chosen, at_once=body.at_once), judged_index)
     if body.dry_run or not (chosen or is_retry):
-        return Reply(_view(job, slots, chosen, []))
+        return Reply(_view(job, found, chosen, []))
     done = await commit(request, command)
     runs = [f"{run_id_of_request(job.uid, done.index)}-{number}" for number in range(int(done.value or 0))]
     # Respond with the slots that really got runs. They may differ from the choice above, for example if an earlier try
     # of this request has already created the runs.
     state = node_of(request).state
     chosen = tuple([run.slot_ms for run_id in runs if (run := find_run(state, run_id)) is not None])
-    return Reply(_view(job, slots, chosen, runs), status=202)
+    return Reply(_view(job, found, chosen, runs), status=202)
 
 
 def _judged(state: ClusterState, job: Job, command: Backfill, index: int) -> Backfill:
@@ -66,27 +69,32 @@ def _judged(state: ClusterState, job: Job, command: Backfill, index: int) -> Bac
     return replace(command, force=slots_to_run(state, job, command.slots, force=False) != command.slots)
 
 
-def _view(job: Job, slots: tuple[int, ...], chosen: tuple[int, ...], runs: list[str]) -> api.Backfilled:
-    return {
+def _view(job: Job, found: SlotRange, chosen: tuple[int, ...], runs: list[str]) -> api.Backfilled:
+    view: api.Backfilled = {
         "job": job.key,
-        "left_out": [json_rows.instant(slot) for slot in slots if slot not in chosen],
+        "left_out": [json_rows.instant(slot) for slot in found.slots if slot not in chosen],
         "slots": [json_rows.instant(slot) for slot in chosen],
         "runs": runs,
     }
+    if found.excluded:
+        view["excluded"] = [{"day": day.isoformat(), "reason": words(why)} for day, why in found.excluded.items()]
+    return view
 
 
-def _slots(request: web.Request, job: Job, body: api.BackfillBody) -> tuple[int, ...]:
+def _slots(request: web.Request, job: Job, body: api.BackfillBody) -> SlotRange:
     """Return the job's slots in the range. Raises ConfigError if there are none, or too many for one request."""
     from_ms, to_ms = parse_instant_ms(body.from_), parse_instant_ms(body.to)
     if from_ms < 0:
         raise ConfigError([Problem("from", "must be in 1970 or later")])
     if not from_ms <= to_ms <= request.app[CLOCK].wall_ms():
         raise ConfigError([Problem("to", "must be in the past, and not before `from`")])
-    schedule = schedule_of(job, node_of(request).state.calendars)
-    slots = slots_between(schedule, from_ms - 1, to_ms, job.uid, QUEUED_SLOTS_MAX + 1)
-    if not slots:
+    state = node_of(request).state
+    cursor = state.cursors[job.uid]
+    found = slots_in_range(job, cursor, state.calendars, first_ms=from_ms, last_ms=to_ms, limit=QUEUED_SLOTS_MAX)
+    if not (found.slots or found.excluded):
         raise ConfigError([Problem("from", f"job {job.key} has no slot between `from` and `to`")])
-    if len(slots) > QUEUED_SLOTS_MAX:
-        last = json_rows.instant(slots[-2])
-        raise ConfigError([Problem("to", f"more than {QUEUED_SLOTS_MAX} slots; must be {last} or earlier")])
-    return slots
+    if found.cut_at_ms is not None:
+        is_full = len(found.slots) == QUEUED_SLOTS_MAX
+        most = f"{QUEUED_SLOTS_MAX} slots" if is_full else f"{EXCLUDED_DAYS_MAX} excluded days"
+        raise ConfigError([Problem("to", f"more than {most}; must be {json_rows.instant(found.cut_at_ms)} or earlier")])
+    return found
