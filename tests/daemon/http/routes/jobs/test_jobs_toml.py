@@ -54,7 +54,7 @@ async def test_plan_and_apply_count_the_waiting_runs_that_keep_their_old_task(si
     (change,) = (await site.ask("POST", "/v1/plan", {"jobs": [job | {"nodes": ["prod"]}]})).json["changes"]
     assert "waiting_runs" not in change, "the run follows new hosts"
     edited = job | {"shell": "check", "nodes": ["prod"]}
-    (change,) = (await site.ask("POST", path, edited if "draft" in path else {"jobs": [edited]})).json["changes"]
+    (change,) = (await site.ask("POST", path, {"jobs": [edited]})).json["changes"]
     assert change["waiting_runs"] == 1
     assert change["notes"][-1].startswith("1 waiting run keeps the task and the hosts with which it began")
 
