@@ -354,6 +354,11 @@ class ClusterState:
     ended: list[End] = field(default_factory=list, compare=False, repr=False, metadata={"transient": True})
     #: Transient: keys of jobs whose `after` or `require` the current command has changed.
     rewired: list[str] = field(default_factory=list, compare=False, repr=False, metadata={"transient": True})
+    #: Transient: live flow -> the key of a job of it that the current command deletes, and the keys of the steps that
+    #: had not begun by then. The last step of the command skips those that the flow can no longer reach.
+    steps_at_risk: dict[str, tuple[str, list[str]]] = field(
+        default_factory=dict, compare=False, repr=False, metadata={"transient": True}
+    )
     #: Transient: which jobs belong to which flows, computed when needed. None: not computed yet.
     flow_graph: FlowGraph | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
     #: Transient: uids of jobs that changed since the planner last looked, in order. None: there is no planner here.

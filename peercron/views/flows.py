@@ -14,7 +14,7 @@ from peercron.core.model.flows import Step
 from peercron.core.model.runs import Run
 from peercron.core.names import short_name
 from peercron.core.queries.history_rows import NODES_NAMED_MAX
-from peercron.core.queries.jobs_of_flow import awaited, steps_behind
+from peercron.core.queries.jobs_of_flow import awaited, remaining_steps, steps_behind
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import KnownFlow, start_of_flow, start_of_run
@@ -117,7 +117,8 @@ def steps_in_order(state: ClusterState, known: KnownFlow) -> list[str]:
     expected = [first, *steps_behind(state, first)] if first in state.job_uids else []
     shown = dict.fromkeys(key for key in expected if key in known.steps or not known.flow.ended_ms)
     order = TopologicalSorter({key: [up for up in awaited(state, first, key) if up in shown] for key in shown})
-    return list(dict.fromkeys([*order.static_order(), *known.steps]))
+    remaining = () if known.flow.ended_ms else remaining_steps(state, known.steps)
+    return list(dict.fromkeys([*order.static_order(), *known.steps, *remaining]))
 
 
 def _step_view(state: ClusterState, known: KnownFlow, key: str, after: list[str]) -> StepView:

@@ -377,7 +377,8 @@ def _dependencies(state: ClusterState) -> Iterator[str]:
         if not ends or not {end.job_key for end in ends} <= set(after.get(uid, ())):
             yield f"job {uid} waits with the ends {ends}, which must be some of {after.get(uid)}"
     for uid, nights in state.nights.items():
-        if uid not in state.jobs or not nights or len({night.slot_ms for night in nights}) < len(nights):
+        is_needed = uid in state.jobs or uid in state.live_flows
+        if not is_needed or not nights or len({night.slot_ms for night in nights}) < len(nights):
             yield f"the nights of job {uid} are empty, repeated, or have outlived the job"
     if state.ended:
         yield "downstream jobs were not notified of an ended run"
@@ -398,14 +399,14 @@ def _flows(state: ClusterState) -> Iterator[str]:
     if state.flow_steps.keys() != state.flows.keys() or not all(state.flow_steps.values()):
         yield "a flow has no steps, or the steps have no flow"
     for flow_id, steps in state.flow_steps.items():
-        waiting = {key for key, step in steps.items() if not step.ended_ms}
+        waiting = {key.partition(" ")[0] for key, step in steps.items() if not step.ended_ms}  # without "(deleted)"
         running = {run.job_key for run in state.runs.values() if run.flow == flow_id and not run.parent}
         if not waiting <= running:
             yield f"flow {flow_id} waits for {waiting}, but only {running} are live"
     kept = {uid: len(packed) for uid, packed in state.ended_flows.items()}
     if not kept.keys() <= state.jobs.keys() or any(not 0 < count <= FLOWS_KEPT_PER_JOB for count in kept.values()):
         yield f"`ended_flows` has an unknown job, or one with no flows or too many: {kept}"
-    if state.rewired:
+    if state.rewired or state.steps_at_risk:
         yield "the new order of jobs was not applied to live flows"
 
 

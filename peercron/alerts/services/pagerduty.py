@@ -24,7 +24,7 @@ TEXT_CHARS_MAX: Final = 40_000
 def event_of(routing_key: str, message: Message, entry: Entry) -> dict[str, Any]:
     """Return the event for one notice of a message. It says the same however many notices the message has."""
     notice, problem, node = entry.notice, entry.notice.problem, entry.details.node
-    key = f"{problem.kind.value} {problem.subject} {problem.since_ms}"
+    key = f"{problem.kind.value} {problem.first_subject or problem.subject} {problem.since_ms}"
     details = notice_json(entry) | {"text": entry.text(), "cluster": message.cluster, "node": node}
     payload = _payload(f"[{message.cluster}] {title_of(notice)}", node or message.cluster, details) | {
         "severity": "error",

@@ -40,4 +40,4 @@ def notice_json(entry: Entry) -> dict[str, Any]:
         "runs_count": problem.runs_count,
         "url": details.url,
         "repair": repair_view(details.repair) if details.repair is not None else None,
-    }
+    } | ({"first_subject": problem.first_subject} if problem.first_subject else {})

@@ -97,7 +97,7 @@ def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
         if level < levels.LEVEL and level_of(command) > level:
             return in_level(Refused(state.index, Refusal.UNSUPPORTED, objection(state, command)), level)
         verdict = APPLY[type(command)](state, command)
-        if state.ended or state.rewired:
+        if state.ended or state.rewired or state.steps_at_risk:
             notify_followers(state)
     except MemoryError:
         raise
@@ -108,6 +108,7 @@ def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
         state.queue_indexes.clear()
         state.ended.clear()
         state.rewired.clear()
+        state.steps_at_risk.clear()
         state.flow_graph = state.call_result_index = None
         state.internal_error = error
         return Refused(state.index, Refusal.INTERNAL, type(error).__name__)

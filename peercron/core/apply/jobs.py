@@ -6,13 +6,14 @@ import dataclasses
 from collections.abc import Iterable, Iterator
 
 from peercron.core.apply import ledger, placement_history, revisions
+from peercron.core.apply.alerts.edited_jobs import follow_deleted_steps, forget_alerts, move_alerts
 from peercron.core.apply.alerts.pings import forget_pings
-from peercron.core.apply.alerts.problems import forget_problems
 from peercron.core.apply.application_jobs.changes import note_change, note_deletion
 from peercron.core.apply.calendars import follow_edit_of_moves, unknown_calendar
 from peercron.core.apply.cluster_pause import end_of_pause_ms
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.dependency_index import flaw_of_dependencies, follow_upstreams, unfollow_upstreams
+from peercron.core.apply.flows.edited_jobs import move_in_nights, note_steps_at_risk
 from peercron.core.apply.flows.lifecycle import flow_to_repeat, reopen_step
 from peercron.core.apply.health_results import drop_results_of_changed_checks, drop_results_of_job
 from peercron.core.apply.incoming_payloads import keep_payload, payload_to_repeat
@@ -47,6 +48,7 @@ from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.preconditions import PRECONDITIONS_LEVEL, is_expected
 from peercron.core.queries.application_jobs import is_application_job
+from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import coded
@@ -118,7 +120,7 @@ def unknown_revision(state: ClusterState, job: Job, number: int) -> Refused:
 
 @applies(MoveJob)
 def move_job(state: ClusterState, command: MoveJob) -> Verdict:
-    """Give a job another key, as a new revision. Returns its uid. Its open problems end, as those of a deleted job."""
+    """Give a job another key, as a new revision. Returns its uid."""
     present = _find_expected(state, command.key, command.if_revision)
     if isinstance(present, Refused):
         return present
@@ -130,7 +132,12 @@ def move_job(state: ClusterState, command: MoveJob) -> Verdict:
         return refused
     state.job_uids[definition.key] = state.job_uids.pop(present.key)
     state.flow_graph = None
-    _forget_key(state, present)
+    if state.level >= UIDS_LEVEL:
+        move_alerts(state, present, definition.key)
+        move_in_nights(state, present.key, definition.key)
+        state.rewired.append(definition.key)  # a live flow may have a step of a deleted job with this key
+    else:
+        _forget_key(state, present)
     if state.unwritten is not None:
         state.unwritten.append(JobMove(state.now_ms, present.uid, present.key, definition.key))
     job = _edit(state, present, definition)
@@ -174,6 +181,7 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
     for refused in _checks(state, command, wanted, pruned, checked=checked):
         if refused is not None:
             return refused
+    note_steps_at_risk(state, pruned)
     for job in pruned:
         _delete(state, job)
     changed, paused = len(pruned), dict(command.paused)
@@ -183,6 +191,8 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
         if key in paused:
             _set_paused(state, job, paused[key])
         changed += state.jobs[job.uid] is not before
+    if pruned:
+        follow_deleted_steps(state)
     return Done(state.index, changed)
 
 
@@ -198,6 +208,7 @@ def delete_job(state: ClusterState, command: DeleteJob) -> Verdict:
     if problem:
         return Refused(state.index, Refusal.CONFLICT, problem)
     _delete(state, job)
+    follow_deleted_steps(state)
     return Done(state.index, job.uid)
 
 
@@ -430,10 +441,9 @@ def _delete(state: ClusterState, job: Job) -> None:
 
 
 def _forget_key(state: ClusterState, job: Job) -> None:
-    """Drop the rows that name the job by its key, and the streak that has led to its problems."""
+    """Drop the ended flows and the alerts of a deleted job. Below UIDS_LEVEL, a moved job loses them too."""
     state.ended_flows.pop(job.uid, None)
-    forget_problems(state, job.key)
-    state.streaks.pop(job.uid, None)
+    forget_alerts(state, job)
 
 
 def _set_paused(state: ClusterState, job: Job, paused: bool) -> None:

@@ -181,6 +181,8 @@ class Problem:
     runs_count: int = since(4, default=0)
     #: Those of `told` that have rejected the first notice. They get it again when they are set anew.
     rejected_by: tuple[str, ...] = since(4, default=())
+    #: The subject with which the problem opened, and under which other services know it. Empty: it has not changed.
+    first_subject: str = since(5, default="")
 
 
 @dataclass(frozen=True, slots=True)

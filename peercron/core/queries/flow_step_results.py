@@ -17,6 +17,7 @@ from peercron.core.model.joins import Night
 from peercron.core.model.runs import Run, RunState
 from peercron.core.names import RESULTS_MISSING
 from peercron.core.portable_text import without_deep_parts
+from peercron.core.queries.job_keys import last_key
 from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.joins import find_night, is_join, results_of_night
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot
@@ -48,6 +49,7 @@ class EarlierResults:
         return "{" + ",".join([f"{json.dumps(self.name(key))}:{result}" for key, result in self.found.items()]) + "}"
 
     def add(self, key: str, step: Step) -> None:
+        key = last_key(key)  # the step of a new job with that name comes later, and replaces the result
         if step.result:
             self.found[key] = step.result
         elif step.state is RunState.SUCCEEDED and (why := words(step.reason).partition(RESULT_DROPPED)[2]):
@@ -98,10 +100,11 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
     if flow is None and not after and run.job_key not in state.followers:
         return None
     results, steps = EarlierResults(run.job_key.partition("/")[0]), state.flow_steps.get(run.flow, {})
-    first = state.jobs.get(run.job_uid if flow is None else flow.job_uid)
-    if first is not None and (night := find_night(state, first.uid, run.slot_ms)) is not None:
-        _add_night(results, state, first, night)
-        after = tuple([key for key in after if key not in first.definition.after])
+    first_uid = run.job_uid if flow is None else flow.job_uid
+    first = state.jobs.get(first_uid)
+    if (night := find_night(state, first_uid, run.slot_ms)) is not None:
+        _add_night(results, state, first_uid, night)
+        after = tuple([key for key in after if first is None or key not in first.definition.after])
     elif first is not None and is_join(state, first) and run.slot_ms < (flow or run).created_ms:
         results.missing.append(
             "the runs before the join in this night are no longer kept, and neither are their results"
@@ -121,9 +124,9 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
     return results
 
 
-def _add_night(results: EarlierResults, state: ClusterState, join: Job, night: Night) -> None:
+def _add_night(results: EarlierResults, state: ClusterState, join_uid: str, night: Night) -> None:
     """Add the results of the flows before a join."""
-    for key, result in results_of_night(state, join.uid, night.slot_ms).items():
+    for key, result in results_of_night(state, join_uid, night.slot_ms).items():
         if result:
             results.found[key] = result
         else:

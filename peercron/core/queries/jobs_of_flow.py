@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import FlowGraph
 
@@ -61,10 +63,36 @@ def awaited(state: ClusterState, start: str, key: str) -> tuple[str, ...]:
     upstream jobs that are not part of the flow.
     """
     after = _after(state, key)
-    if first_job(state, start) == start:
+    if start not in state.job_uids or first_job(state, start) == start:
         return after
     inside = steps_behind(state, start)
     return tuple(upstream for upstream in after if upstream == start or upstream in inside)
+
+
+def remaining_steps(state: ClusterState, begun: Collection[str]) -> dict[str, None]:
+    """Return the keys of the jobs that a live flow has yet to reach from the steps that have begun, the nearest first.
+
+    Unlike `steps_behind`, this does not need the flow's first job, which may have been deleted or replaced.
+    """
+    found, left = dict[str, None](), list(begun)
+    for key in left:
+        for later in [state.jobs[uid].key for uid in state.followers.get(key, ())]:
+            if later not in found and later not in begun and first_job(state, later) != later:
+                found[later] = None
+                left.append(later)
+    return found
+
+
+def is_reachable(state: ClusterState, begun: Collection[str], key: str) -> bool:
+    """Return whether the job is one of the steps that have begun, or of their `remaining_steps`."""
+    seen, left = {key}, [key]
+    for job in left:
+        if job in begun:
+            return True
+        if first_job(state, job) != job:
+            left += [upstream for upstream in _after(state, job) if upstream not in seen]
+            seen.update(_after(state, job))
+    return False
 
 
 def _after(state: ClusterState, key: str) -> tuple[str, ...]:

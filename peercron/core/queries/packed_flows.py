@@ -12,8 +12,10 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import Flow, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
+from peercron.core.queries.job_keys import UIDS_LEVEL, current_key
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.runs import attempts_of, find_run
+from peercron.core.struct_rows import replace
 
 #: Returns the same as `astuple`, which is slow because it copies each value.
 _step_values = attrgetter(*(field.name for field in fields(Step)))
@@ -43,12 +45,19 @@ def _unpack_step(run_id: str, after: list[str], state: str, *rest: Any) -> Step:
     return Step(run_id, tuple(after), RunState(state), *rest)
 
 
+def with_current_keys(state: ClusterState, known: KnownFlow) -> KnownFlow:
+    """Return the flow with the keys that its jobs have now; see `job_keys.current_key`."""
+    flow, first = known.flow, current_key(state, known.flow.id, known.flow.job_key)
+    steps = {current_key(state, step.run_id, key): step for key, step in known.steps.items()}
+    return KnownFlow(flow if first == flow.job_key else replace(flow, job_key=first), steps)
+
+
 def find_flow(state: ClusterState, flow_id: str) -> KnownFlow | None:
     """Return a flow that is live or still kept, or None if the flow is unknown or was dropped."""
     if flow_id in state.flows:
         return KnownFlow(state.flows[flow_id], state.flow_steps.get(flow_id, {}))
     packed = _packed_flow(state, flow_id)
-    return unpack_flow(packed) if packed is not None else None
+    return with_current_keys(state, unpack_flow(packed)) if packed is not None else None
 
 
 def has_flow(state: ClusterState, flow_id: str) -> bool:
@@ -57,9 +66,17 @@ def has_flow(state: ClusterState, flow_id: str) -> bool:
 
 
 def _packed_flow(state: ClusterState, flow_id: str) -> bytes | None:
-    start = dumps([flow_id], ensure_ascii=False)[:-1].encode("utf-8", "surrogatepass") + b","
-    packed = reversed(state.ended_flows.get(flow_id.partition("/")[0], ()))
+    start, packed = _start_of_packed(flow_id), reversed(state.ended_flows.get(flow_id.partition("/")[0], ()))
     return next((each for each in packed if each.startswith(start)), None)
+
+
+def is_packed_flow(flow_id: str, packed: bytes) -> bool:
+    """Return whether these bytes are the flow with this id."""
+    return packed.startswith(_start_of_packed(flow_id))
+
+
+def _start_of_packed(flow_id: str) -> bytes:
+    return dumps([flow_id], ensure_ascii=False)[:-1].encode("utf-8", "surrogatepass") + b","
 
 
 def flows_of(state: ClusterState, job_uid: str) -> Iterator[KnownFlow]:
@@ -67,7 +84,7 @@ def flows_of(state: ClusterState, job_uid: str) -> Iterator[KnownFlow]:
     for flow_id in reversed(state.live_flows.get(job_uid, ())):
         yield KnownFlow(state.flows[flow_id], state.flow_steps.get(flow_id, {}))
     for packed in reversed(state.ended_flows.get(job_uid, ())):
-        yield unpack_flow(packed)
+        yield with_current_keys(state, unpack_flow(packed))
 
 
 def start_of_flow(state: ClusterState, flow: Flow) -> int | None:
@@ -122,7 +139,8 @@ def flow_of_slot(state: ClusterState, job: Job, run_id: str) -> str:
         if step is not None and step.run_id == run_id:
             return flow_id
     # Search the packed flows, because unpacking takes long. Only a step begins with `["job key","run id",[`.
-    start = dumps([job.key, run_id, []], ensure_ascii=False, separators=(",", ":"))[:-2].encode(
-        "utf-8", "surrogatepass"
-    )
+    text = dumps([job.key, run_id, []], ensure_ascii=False, separators=(",", ":"))[:-2]
+    if state.level >= UIDS_LEVEL and run_id.startswith(f"{job.uid}/"):
+        text = text[text.index(",") :]  # the job may have had another key
+    start = text.encode("utf-8", "surrogatepass")
     return next((_place(each).flow_id for each in reversed(state.ended_flows.get(first, ())) if start in each), "")

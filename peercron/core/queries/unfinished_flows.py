@@ -16,7 +16,10 @@ _NOT_DUE: Final = frozenset(
     {"step_not_needed", "calendar_excluded", "calendar_not_included", "calendar_had_turn", "partner_too_new"}
 )
 _STOPPED: Final = frozenset(
-    {"job_paused", "cluster_paused", "flow_cancelled", "cancelled_on_request", "job_deleted", "ended_for_restore"}
+    {
+        *("job_paused", "cluster_paused", "flow_cancelled", "cancelled_on_request"),
+        *("job_deleted", "flow_edited", "ended_for_restore"),
+    }
 )
 #: Maximum number of cached results of `cause_of`.
 REASONS_KEPT: Final = 1_024

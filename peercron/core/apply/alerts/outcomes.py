@@ -15,6 +15,8 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LedgerEntry, Run, RunState
 from peercron.core.names import short_name
 from peercron.core.queries.expectations import duration_of_flow, expected_start_ms, late_flow, late_runs, long_runs
+from peercron.core.queries.job_keys import UIDS_LEVEL, is_of_deleted_job
+from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.runs import find_entry
 from peercron.core.queries.stalled_jobs import is_by_calendar, is_running_service, is_skipped_unheard
 from peercron.core.queries.streaks import FLAPPING_WINDOW, STABLE_OUTCOMES, is_flapping, problem_of, streak_of
@@ -97,6 +99,7 @@ def _note_run(state: ClusterState, job: Job, run: Run, entry: LedgerEntry) -> No
     if run.state is RunState.SUCCEEDED:
         _open_flapping_if_too_slow(state, job, streak.runs, "flapping_slow_runs", run.id)
         _close_after_success(state, job, run, is_newest=run.slot_ms >= streak.slot_ms)
+        _close_for_former_step(state, job, run)
         _drop_streak_if_plain(state, job, run.slot_ms)
         return
     if run.state in FAILURES:
@@ -187,6 +190,16 @@ def _close_after_success(state: ClusterState, job: Job, run: Run, *, is_newest: 
         close_problems(state, over + stable, why, is_well=is_newest)
 
 
+def _close_for_former_step(state: ClusterState, job: Job, run: Run) -> None:
+    """Close the problem of a flow that this job has left, after a repair of the job's slot outside that flow."""
+    if state.level < UIDS_LEVEL or not run.manual:
+        return
+    for problem in [each for each in state.problems.values() if (each.step, each.slot_ms) == (job.key, run.slot_ms)]:
+        is_in_flow = run.flow.startswith(f"{state.job_uids[problem.subject]}/")
+        if not is_in_flow and first_job(state, problem.subject) != first_job(state, job.key):
+            close_problems(state, [problem], coded("over_step_succeeded", short_name(job.key), run.id), is_well=False)
+
+
 def _is_ended_by(state: ClusterState, problem: Problem, success: Run) -> bool:
     if problem.kind is ProblemKind.MISSED and not success.manual and success.created_ms >= problem.last_ms:
         return True  # the misfire policy has chosen this slot to run in place of the missed ones
@@ -216,6 +229,8 @@ def _flapping_if_stable(state: ClusterState, job: Job) -> list[Problem]:
 
 def note_flow(state: ClusterState, job: Job, flow: Flow, steps: Mapping[str, Step]) -> None:
     """Open or close the problems of a job after a flow that began with it has ended, and has been stored."""
+    # Nobody can repair a step of a deleted job.
+    steps = {key: step for key, step in steps.items() if not is_of_deleted_job(state, step.run_id)}
     failed = [(key, step) for key, step in steps.items() if step.state in FAILURES]
     if state.level < OUTCOMES_LEVEL:
         if failed:

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping
 
+from peercron.core.apply.flows.edited_jobs import update_keys_in_nights
 from peercron.core.apply.flows.lifecycle import adopt_live_runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FOLLOWERS_MAX
 from peercron.core.model.dependencies import cycle
 from peercron.core.model.jobs import Definition, Job
+from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.reasons import coded
 
 
@@ -50,6 +52,7 @@ def follow_upstreams(state: ClusterState, job: Job, before: Definition | None) -
     if before is not None and (old, before.require) == (new, job.definition.require):
         return
     state.joins.pop(job.uid, None)
+    update_keys_in_nights(state, job)
     for upstream in old:
         if upstream not in new:
             _unfollow(state, job, upstream)
@@ -64,8 +67,10 @@ def unfollow_upstreams(state: ClusterState, job: Job) -> None:
     """Remove a deleted job from the followers of its upstream jobs."""
     for upstream in job.definition.after:
         _unfollow(state, job, upstream)
-    for table in (state.joins, state.upstream_ends, state.nights):
+    for table in (state.joins, state.upstream_ends):
         table.pop(job.uid, None)
+    if state.level < UIDS_LEVEL or job.uid not in state.live_flows:  # else its steps need the results of their nights
+        state.nights.pop(job.uid, None)
     state.flow_graph = None
 
 

@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Collection
 
 from peercron.core.apply import ledger
+from peercron.core.apply.flows.edited_jobs import update_keys, with_key_of_step
 from peercron.core.apply.flows.joins import follow_new_order, receive_end
 from peercron.core.apply.flows.lifecycle import begin_flow, begin_step, close_flow, record_end
 from peercron.core.apply.flows.repeated_alone import count_for_flow
@@ -26,8 +27,9 @@ from peercron.core.model.joins import NIGHTS_LEVEL, UpstreamEnd
 from peercron.core.model.policies import Overlap, Require
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
-from peercron.core.queries.jobs_of_flow import awaited, first_job, is_step, steps_behind
-from peercron.core.queries.joins import end_of_step, is_join, is_unscheduled
+from peercron.core.queries.job_keys import UIDS_LEVEL
+from peercron.core.queries.jobs_of_flow import awaited, first_job, is_reachable, is_step, remaining_steps, steps_behind
+from peercron.core.queries.joins import end_of_step, is_join, is_unscheduled, job_of
 from peercron.core.queries.next_flow_steps import decide, new_ends, origin
 from peercron.core.reasons import coded, coded_again
 
@@ -41,11 +43,15 @@ def notify_followers(state: ClusterState) -> None:
     events, touched, left = Counter[str](), dict[str, None](), STEPS_TOLD_MAX
     rewired, state.rewired = frozenset(state.rewired), []
     if rewired:
+        for flow_id in state.flows if state.level >= UIDS_LEVEL else ():
+            update_keys(state, flow_id)
         follow_new_order(state, events)
+    _skip_cut_off_steps(state, events)
+    if rewired:
         _apply_new_order(state, rewired, events, touched)
     while state.ended or touched:
         ended, state.ended = state.ended, []
-        for end in ended:
+        for end in [with_key_of_step(state, each) for each in ended]:
             if end.flow == ALONE:
                 count_for_flow(state, end)
                 continue
@@ -79,12 +85,55 @@ def _pass_on(state: ClusterState, end: End, events: Counter[str]) -> None:
     flow = state.flows[end.flow]
     for uid in state.followers.get(end.job_key, ()):
         job = state.jobs[uid]
-        if is_step(state, flow.job_key, job.key):
+        if _belongs_to(state, flow, job):
             start_step(state, flow, job, events)
         elif _pairs_by_night(state, job):
             receive_end(state, job, end_of_step(state, flow, state.flow_steps[flow.id], end.job_key), events)
         elif end.has_run or state.flow_steps[flow.id][end.job_key].failed:
             _record_outcome(state, job, end, events)
+
+
+def _belongs_to(state: ClusterState, flow: Flow, job: Job) -> bool:
+    """Return whether a job that comes after a step of the flow is a step of it too.
+
+    It stays one if the flow's first job is deleted or replaced, so that it gets the flow's slot, params and results.
+    """
+    return is_step(state, flow.job_key, job.key) or (state.level >= UIDS_LEVEL and not is_join(state, job))
+
+
+def _skip_cut_off_steps(state: ClusterState, events: Counter[str]) -> None:
+    """Skip the steps that their flows can no longer reach, because the current command has deleted jobs."""
+    at_risk, state.steps_at_risk = state.steps_at_risk, {}
+    for flow_id, (deleted, keys) in at_risk.items():
+        flow, steps = state.flows[flow_id], state.flow_steps[flow_id]
+        reached = remaining_steps(state, steps)
+        for job in [job_of(state, key) for key in keys if key in state.job_uids and key not in reached]:
+            if not (is_join(state, job) and any(is_reachable(state, steps, key) for key in job.definition.after)):
+                _skip_step(state, flow, job, coded("job_deleted", deleted), events)
+
+
+def _skip_step(state: ClusterState, flow: Flow, job: Job, why: str, events: Counter[str]) -> None:
+    events[job.uid] += 1
+    run_id = ledger.run_id_of_event(job.uid, state.index, events[job.uid])
+    begin_step(state, flow.id, job.key, Step(run_id))
+    state.touch(job.uid)
+    ledger.record_slot(state, job.uid, run_id, flow.slot_ms, RunState.SKIPPED, why, flow=flow.id)
+
+
+def _upstream_steps(state: ClusterState, flow: Flow, job: Job) -> tuple[tuple[str, ...], str]:
+    """Return the jobs that a step waits for, and the key of one of them that the flow will never reach, or "".
+
+    If another job has replaced the flow's first job, the success of the old one stands for it.
+    """
+    if state.level < UIDS_LEVEL or is_step(state, flow.job_key, job.key):
+        return awaited(state, flow.job_key, job.key), ""
+    steps, successor = state.flow_steps[flow.id], first_job(state, job.key)
+    is_done = flow.job_key in steps and steps[flow.job_key].state is RunState.SUCCEEDED
+    upstreams = tuple([key for key in job.definition.after if key in steps or not (is_done and key == successor)])
+    outside = [key for key in upstreams if not is_reachable(state, steps, key)]
+    if outside and job.definition.require is not Require.ANY_SUCCEEDED:
+        return upstreams, outside[0]
+    return tuple([key for key in upstreams if key not in outside]), ""
 
 
 def _pairs_by_night(state: ClusterState, job: Job) -> bool:
@@ -115,7 +164,7 @@ def _apply_new_order(
         steps = state.flow_steps[flow.id]
         next_uids = dict.fromkeys([uid for key in steps for uid in state.followers.get(key, ())])
         for job in [state.jobs[uid] for uid in next_uids]:
-            if job.key in rewired and job.key not in steps and is_step(state, flow.job_key, job.key):
+            if job.key in rewired and job.key not in steps and _belongs_to(state, flow, job):
                 touched[flow.id] = None
                 start_step(state, flow, job, events)
             elif (
@@ -128,7 +177,11 @@ def _apply_new_order(
 def start_step(state: ClusterState, flow: Flow, job: Job, events: Counter[str]) -> None:
     """Run a step of a flow, or record why it is skipped. Does nothing while the step must wait for earlier steps."""
     steps, require = state.flow_steps[flow.id], job.definition.require
-    upstreams, step = awaited(state, flow.job_key, job.key), steps.get(job.key)
+    (upstreams, outside), step = _upstream_steps(state, flow, job), steps.get(job.key)
+    if outside:
+        if step is None:
+            _skip_step(state, flow, job, coded("flow_edited", short_name(outside)), events)
+        return
     before = {key: steps[key] for key in upstreams if key in steps}
     decision = decide(require, step, before, len(upstreams))
     if decision is None:

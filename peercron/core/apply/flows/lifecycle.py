@@ -17,7 +17,7 @@ from peercron.core.model.policies import SIDE_BY_SIDE, Overlap
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.joins import is_join
-from peercron.core.queries.packed_flows import find_flow, flow_of_slot, has_flow, pack_flow
+from peercron.core.queries.packed_flows import find_flow, flow_of_slot, has_flow, is_packed_flow, pack_flow
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import stored
 from peercron.core.struct_rows import replace
@@ -104,6 +104,8 @@ def close_flow(state: ClusterState, flow: Flow) -> None:
     _drop_live(state, flow)
     job = state.jobs.get(flow.job_uid)
     if job is None:
+        if flow.job_uid not in state.live_flows:
+            state.nights.pop(flow.job_uid, None)
         return
     packed = pack_flow(replace(flow, ended_ms=state.now_ms), steps)
     kept = (*state.ended_flows.get(flow.job_uid, ())[-(FLOWS_KEPT_PER_JOB - 1) :], packed)
@@ -125,8 +127,7 @@ def reopen_flow(state: ClusterState, flow_id: str) -> Flow | None:
     flow = state.flows[flow_id] = replace(known.flow, ended_ms=0, cancelled=False)
     state.flow_steps[flow_id] = known.steps
     state.live_flows[flow.job_uid] = (*state.live_flows.get(flow.job_uid, ()), flow_id)
-    packed = pack_flow(known.flow, known.steps)
-    left = tuple([each for each in state.ended_flows[flow.job_uid] if each != packed])
+    left = tuple([each for each in state.ended_flows[flow.job_uid] if not is_packed_flow(flow_id, each)])
     if left:
         state.ended_flows[flow.job_uid] = left
     else:

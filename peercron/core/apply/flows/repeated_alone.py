@@ -13,7 +13,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.joins import NIGHTS_LEVEL, Night, UpstreamEnd
 from peercron.core.model.runs import RunState
 from peercron.core.queries.joins import end_of_step, outcomes_by_slot
-from peercron.core.queries.packed_flows import KnownFlow, find_flow, pack_flow
+from peercron.core.queries.packed_flows import KnownFlow, find_flow, is_packed_flow, pack_flow
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import parts_of
 
@@ -30,7 +30,7 @@ def count_for_flow(state: ClusterState, end: End) -> None:
     result = end.result if known.flow.results_length + len(end.result) <= RESULTS_PER_FLOW_BYTES_MAX else ""
     flow = replace(known.flow, results_length=known.flow.results_length + len(result))
     steps = known.steps | {end.job_key: Step(end.run_id, old.after, end.state, state.now_ms, result=result)}
-    _store(state, known, KnownFlow(flow, steps))
+    _store(state, KnownFlow(flow, steps))
     for uid in state.followers.get(end.job_key, ()):
         if uid in state.nights or uid in state.upstream_ends:
             _replace_end(state, state.jobs[uid], old.run_id, end_of_step(state, flow, steps, end.job_key))
@@ -46,13 +46,15 @@ def _repeated_run(state: ClusterState, run_id: str) -> str:
     return run_id
 
 
-def _store(state: ClusterState, old: KnownFlow, new: KnownFlow) -> None:
+def _store(state: ClusterState, new: KnownFlow) -> None:
     flow = new.flow
     if flow.id in state.flows:
         state.flows[flow.id], state.flow_steps[flow.id] = new
         return
-    before, kept = pack_flow(*old), state.ended_flows[flow.job_uid]
-    state.ended_flows[flow.job_uid] = tuple([pack_flow(*new) if packed == before else packed for packed in kept])
+    kept = state.ended_flows[flow.job_uid]
+    state.ended_flows[flow.job_uid] = tuple(
+        [pack_flow(*new) if is_packed_flow(flow.id, each) else each for each in kept]
+    )
     note_flow(state, state.jobs[flow.job_uid], *new)
 
 

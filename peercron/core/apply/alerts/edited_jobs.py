@@ -1,0 +1,71 @@
+"""Lets problems, notices and silences follow a job that is moved, and ends those of a deleted job or step."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from peercron.core.apply.alerts.problems import close_problems, forget_problems
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import SILENCES_MAX
+from peercron.core.model.alerts import OF_JOBS, NoticeKind, Problem, ProblemKind, Silence, problem_id
+from peercron.core.model.jobs import Job
+from peercron.core.names import short_name
+from peercron.core.queries.job_keys import UIDS_LEVEL, as_deleted, is_of_deleted_job
+from peercron.core.queries.next_flow_steps import steps_to_retry
+from peercron.core.queries.packed_flows import flows_of
+from peercron.core.reasons import coded
+
+
+def move_alerts(state: ClusterState, job: Job, key: str) -> None:
+    """Give the problems of a job, their waiting notices, and the silence of its name the job's new `key`."""
+
+    def moved(problem: Problem) -> Problem:
+        if problem.kind in OF_JOBS and problem.subject == job.key:
+            problem = replace(problem, subject=key, first_subject=problem.first_subject or job.key)
+        return replace(problem, step=key) if problem.step == job.key else problem
+
+    problems = [moved(problem) for problem in state.problems.values()]
+    state.problems = {problem_id(problem.kind, problem.subject): problem for problem in problems}
+    for waiting in state.notices.values():
+        for number, notice in waiting.items():
+            is_of_earlier_job = notice.kind is NoticeKind.GONE or notice.at_ms < job.created_ms
+            if not is_of_earlier_job and (problem := moved(notice.problem)) is not notice.problem:
+                waiting[number] = replace(notice, problem=problem)
+    if own := _take_silences(state, job):
+        present = [state.silences[short_name(key)]] if short_name(key) in state.silences else []
+        if present or len(state.silences) < SILENCES_MAX:
+            state.silences[short_name(key)] = max([*present, *own], key=lambda silence: silence.until_ms)
+
+
+def forget_alerts(state: ClusterState, job: Job) -> None:
+    """Drop the problems of a deleted job, the streak that has led to them, and the silence of its name."""
+    forget_problems(state, job.key)
+    state.streaks.pop(job.uid, None)
+    if state.level >= UIDS_LEVEL:
+        _take_silences(state, job)
+
+
+def _take_silences(state: ClusterState, job: Job) -> list[Silence]:
+    """Return the silences that name exactly this job. Remove them, unless they also name a node, group or queue."""
+    patterns = [each for each in dict.fromkeys((job.key, short_name(job.key))) if each in state.silences]
+    found = [state.silences[pattern] for pattern in patterns]
+    for pattern in patterns:
+        nodes = (*state.members.values(), *state.workers.values())
+        is_shared = job.key in state.queues or any(node.info.name == pattern for node in nodes)
+        if not is_shared and all(worker.group != pattern for worker in state.workers.values()):
+            del state.silences[pattern]
+    return [silence for silence in found if silence.until_ms > state.now_ms]
+
+
+def follow_deleted_steps(state: ClusterState) -> None:
+    """End each problem of a flow that a deleted step has caused, unless a retry of that flow has something to run."""
+    for problem in [each for each in state.problems.values() if each.step and is_of_deleted_job(state, each.run_id)]:
+        if problem.kind is ProblemKind.FLAPPING or _has_work_left(state, problem):
+            state.problems[problem_id(problem.kind, problem.subject)] = replace(problem, step=as_deleted(problem.step))
+        else:
+            close_problems(state, [problem], coded("over_step_deleted", short_name(problem.step)), is_well=False)
+
+
+def _has_work_left(state: ClusterState, problem: Problem) -> bool:
+    flows = flows_of(state, state.job_uids[problem.subject])
+    return any(steps_to_retry(state, known) for known in flows if known.flow.slot_ms == problem.slot_ms)

@@ -1,0 +1,48 @@
+"""The key under which a flow or a night lists a job. The id of each run begins with the uid of its job."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from peercron.core.cluster_state import ClusterState
+
+#: From this feature level on, flows, nights, problems and silences follow a job's uid, and not its name.
+UIDS_LEVEL: Final = 5
+#: Follows the key of a deleted job. No name of a job has a space.
+_DELETED: Final = " (deleted"
+
+
+def current_key(state: ClusterState, run_id: str, key: str) -> str:
+    """Return the key that the job of a run has now. `key` is the one under which the run was recorded.
+
+    A deleted job keeps its key until another job takes it. It then gets a key that no job can have.
+    """
+    uid = run_id.partition("/")[0]
+    if state.level < UIDS_LEVEL or not uid or state.job_uids.get(key) == uid:
+        return key
+    if (job := state.jobs.get(uid)) is not None:
+        return job.key
+    return f"{key}{_DELETED}, {uid})" if key in state.job_uids else key
+
+
+def is_of_deleted_job(state: ClusterState, run_id: str) -> bool:
+    """Return whether the job of this run was deleted. Always False below UIDS_LEVEL."""
+    return state.level >= UIDS_LEVEL and bool(run_id) and run_id.partition("/")[0] not in state.jobs
+
+
+def as_deleted(key: str) -> str:
+    """Return the key of a deleted job for people. It never equals the key of a job.
+
+    >>> as_deleted(as_deleted("ops/load"))
+    'ops/load (deleted)'
+    """
+    return f"{last_key(key)}{_DELETED})"
+
+
+def last_key(key: str) -> str:
+    """Return the key that a job had before it was deleted, or else `key`.
+
+    >>> last_key("ops/load (deleted, 1f)")
+    'ops/load'
+    """
+    return key.partition(_DELETED)[0]
