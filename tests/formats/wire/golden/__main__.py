@@ -7,12 +7,11 @@ a published release writes them, they may change only together with the FORMAT o
 
 from __future__ import annotations
 
-from peercron.wire import codec
-from peercron.wire.snapshot import blocks, freeze
-from tests.wire import format_listing, test_codec, test_snapshot, test_snapshot_file
-from tests.wire.random_rows import COMMANDS
-
 from peercron.core.stored_format import TAGS
+from peercron.formats.wire import codec
+from peercron.formats.wire.snapshot import blocks, freeze
+from tests.formats.wire import format_listing, test_codec, test_snapshot, test_snapshot_file
+from tests.formats.wire.random_rows import COMMANDS
 
 
 def main() -> None:
