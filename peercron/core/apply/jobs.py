@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Iterable, Iterator
 
 from peercron.core.apply import ledger, placement_history, revisions
-from peercron.core.apply.alerts.edited_jobs import follow_deleted_steps, forget_alerts, move_alerts
+from peercron.core.apply.alerts.edited_jobs import follow_former_steps, forget_alerts, move_alerts
 from peercron.core.apply.alerts.pings import forget_pings
 from peercron.core.apply.application_jobs.changes import note_change, note_deletion
 from peercron.core.apply.calendars import follow_edit_of_moves, unknown_calendar
@@ -192,7 +192,7 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
             _set_paused(state, job, paused[key])
         changed += state.jobs[job.uid] is not before
     if pruned:
-        follow_deleted_steps(state)
+        follow_former_steps(state)
     return Done(state.index, changed)
 
 
@@ -208,7 +208,7 @@ def delete_job(state: ClusterState, command: DeleteJob) -> Verdict:
     if problem:
         return Refused(state.index, Refusal.CONFLICT, problem)
     _delete(state, job)
-    follow_deleted_steps(state)
+    follow_former_steps(state)
     return Done(state.index, job.uid)
 
 

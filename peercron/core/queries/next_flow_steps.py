@@ -11,7 +11,7 @@ from peercron.core.model.flows import Step
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
-from peercron.core.queries.jobs_of_flow import awaited, steps_behind
+from peercron.core.queries.jobs_of_flow import awaited, has_left, steps_behind
 from peercron.core.queries.joins import find_night
 from peercron.core.queries.packed_flows import KnownFlow
 from peercron.core.reasons import code_of, coded, parts_of
@@ -96,6 +96,7 @@ def steps_to_retry(state: ClusterState, known: KnownFlow, start: str = "") -> li
                 key for key in chosen if known.steps[key].state is not RunState.SKIPPED or not known.steps[key].failed
             }
             chosen.discard(first)
+    chosen = {key for key in chosen if not has_left(state, first, key)}  # it may now come before the first job
     behind: set[str] = set()
     for key in (*order, *chosen):
         # If a job is in `behind`, all jobs after it are there too, so they need no second search.

@@ -10,7 +10,8 @@ from peercron.core.limits import SILENCES_MAX
 from peercron.core.model.alerts import OF_JOBS, NoticeKind, Problem, ProblemKind, Silence, problem_id
 from peercron.core.model.jobs import Job
 from peercron.core.names import short_name
-from peercron.core.queries.job_keys import UIDS_LEVEL, as_deleted, is_of_deleted_job
+from peercron.core.queries.job_keys import UIDS_LEVEL, as_deleted, is_of_deleted_job, last_key
+from peercron.core.queries.jobs_of_flow import has_left
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import flows_of
 from peercron.core.reasons import coded
@@ -57,13 +58,21 @@ def _take_silences(state: ClusterState, job: Job) -> list[Silence]:
     return [silence for silence in found if silence.until_ms > state.now_ms]
 
 
-def follow_deleted_steps(state: ClusterState) -> None:
-    """End each problem of a flow that a deleted step has caused, unless a retry of that flow has something to run."""
-    for problem in [each for each in state.problems.values() if each.step and is_of_deleted_job(state, each.run_id)]:
-        if problem.kind is ProblemKind.FLAPPING or _has_work_left(state, problem):
+def follow_former_steps(state: ClusterState) -> None:
+    """End the problems of flows that a deletion or an edit of `after` has left without anything to repair.
+
+    A failed step that has only left its flow can still be retried, so that problem stays.
+    """
+    for problem in [each for each in state.problems.values() if each.step]:
+        is_deleted = is_of_deleted_job(state, problem.run_id)
+        is_gone = is_deleted or (
+            problem.kind is ProblemKind.UNFINISHED and has_left(state, problem.subject, problem.step)
+        )
+        if is_gone and problem.kind is not ProblemKind.FLAPPING and not _has_work_left(state, problem):
+            why = coded("over_step_deleted", short_name(last_key(problem.step))) if is_deleted else coded("over_edited")
+            close_problems(state, [problem], why, is_well=False)
+        elif is_deleted:
             state.problems[problem_id(problem.kind, problem.subject)] = replace(problem, step=as_deleted(problem.step))
-        else:
-            close_problems(state, [problem], coded("over_step_deleted", short_name(problem.step)), is_well=False)
 
 
 def _has_work_left(state: ClusterState, problem: Problem) -> bool:

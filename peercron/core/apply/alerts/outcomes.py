@@ -15,8 +15,8 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LedgerEntry, Run, RunState
 from peercron.core.names import short_name
 from peercron.core.queries.expectations import duration_of_flow, expected_start_ms, late_flow, late_runs, long_runs
-from peercron.core.queries.job_keys import UIDS_LEVEL, is_of_deleted_job
-from peercron.core.queries.jobs_of_flow import first_job
+from peercron.core.queries.job_keys import UIDS_LEVEL
+from peercron.core.queries.jobs_of_flow import has_left
 from peercron.core.queries.runs import find_entry
 from peercron.core.queries.stalled_jobs import is_by_calendar, is_running_service, is_skipped_unheard
 from peercron.core.queries.streaks import FLAPPING_WINDOW, STABLE_OUTCOMES, is_flapping, problem_of, streak_of
@@ -196,7 +196,7 @@ def _close_for_former_step(state: ClusterState, job: Job, run: Run) -> None:
         return
     for problem in [each for each in state.problems.values() if (each.step, each.slot_ms) == (job.key, run.slot_ms)]:
         is_in_flow = run.flow.startswith(f"{state.job_uids[problem.subject]}/")
-        if not is_in_flow and first_job(state, problem.subject) != first_job(state, job.key):
+        if not is_in_flow and has_left(state, problem.subject, job.key):
             close_problems(state, [problem], coded("over_step_succeeded", short_name(job.key), run.id), is_well=False)
 
 
@@ -229,8 +229,7 @@ def _flapping_if_stable(state: ClusterState, job: Job) -> list[Problem]:
 
 def note_flow(state: ClusterState, job: Job, flow: Flow, steps: Mapping[str, Step]) -> None:
     """Open or close the problems of a job after a flow that began with it has ended, and has been stored."""
-    # Nobody can repair a step of a deleted job.
-    steps = {key: step for key, step in steps.items() if not is_of_deleted_job(state, step.run_id)}
+    steps = {key: step for key, step in steps.items() if _still_counts(state, job, key, step)}
     failed = [(key, step) for key, step in steps.items() if step.state in FAILURES]
     if state.level < OUTCOMES_LEVEL:
         if failed:
@@ -269,6 +268,13 @@ def note_flow(state: ClusterState, job: Job, flow: Flow, steps: Mapping[str, Ste
     close_problems(state, over, why, is_well=is_complete and is_newest)
     if is_complete:
         _drop_streak_if_plain(state, job, flow.slot_ms)
+
+
+def _still_counts(state: ClusterState, first: Job, key: str, step: Step) -> bool:
+    """Return False for a step that was deleted or has left the flow, unless its job is still failing."""
+    if not has_left(state, first.key, key):
+        return True
+    return step.state in FAILURES and problem_of(state, ProblemKind.FAILED, key) is not None
 
 
 def _left_behind(flow: Flow, steps: Mapping[str, Step]) -> End | None:

@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Collection
 
 from peercron.core.apply import ledger
+from peercron.core.apply.alerts.edited_jobs import follow_former_steps
 from peercron.core.apply.flows.edited_jobs import update_keys, with_key_of_step
 from peercron.core.apply.flows.joins import follow_new_order, receive_end
 from peercron.core.apply.flows.lifecycle import begin_flow, begin_step, close_flow, record_end
@@ -46,6 +47,8 @@ def notify_followers(state: ClusterState) -> None:
         for flow_id in state.flows if state.level >= UIDS_LEVEL else ():
             update_keys(state, flow_id)
         follow_new_order(state, events)
+        if any(job_of(state, key).revision_number > 1 for key in rewired):  # a new job takes no step out of a flow
+            follow_former_steps(state)
     _skip_cut_off_steps(state, events)
     if rewired:
         _apply_new_order(state, rewired, events, touched)

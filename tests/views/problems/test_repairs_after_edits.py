@@ -1,0 +1,87 @@
+"""Whatever users do to the jobs of a flow, the repairs of the list end all problems, and steps keep their night."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from peercron.core.apply import apply
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands import Command, runs
+from peercron.core.commands.jobs import ApplyJobs, DeleteJob, MoveJob, PutJob
+from peercron.core.model.jobs import Definition
+from peercron.core.model.policies import Overlap
+from peercron.core.model.runs import AttemptState
+from peercron.core.model.triggers import ManualTrigger
+from peercron.core.queries.packed_flows import flows_of
+from peercron.views.flows import flow_view
+from peercron.views.problems.advice import advice_for
+from peercron.views.problems.repairs import RetryFlow, RetryRun
+from tests.core.builders import SECOND, cluster, definition, done, finished, internal_error, place
+from tests.core.invariants import violations
+from tests.views.listed_problems import end_attempts, listed
+
+NAMES = "abcdefg"
+
+
+def step(name: str, *after: str) -> Definition:
+    return definition(name, trigger=ManualTrigger(), after=after, owner="file", overlap=Overlap.QUEUE_ALL)
+
+
+def some_edit(dice: Random, state: ClusterState) -> Command:
+    jobs = [job.definition for job in state.jobs.values()]
+    chosen, name = dice.choice(jobs), dice.choice(NAMES)
+    upstream = [dice.choice(jobs).key] * (dice.random() < 0.8)
+    instead = dice.choice(([f"default/{name}"], list(chosen.after), []))
+    others = [
+        replace(each, after=tuple(instead) if chosen.key in each.after else each.after)
+        for each in jobs
+        if each is not chosen
+    ]
+    renamed = [replace(chosen, name=name)] * (instead == [f"default/{name}"])
+    return dice.choice(
+        (
+            PutJob(step(name, *upstream)),
+            MoveJob(chosen.key, "default", name),
+            DeleteJob(chosen.key) if len(jobs) > 1 else PutJob(chosen),
+            ApplyJobs((*others, *renamed) or (chosen,), "file"),
+        )
+    )
+
+
+def some_command(dice: Random, state: ClusterState) -> Command:
+    running = [run for run in state.runs.values() if run.live_attempt is not None]
+    if dice.random() < 0.35:
+        return some_edit(dice, state)
+    if running and dice.random() < 0.8:
+        return finished(dice.choice(running), dice.choice((*[AttemptState.SUCCEEDED] * 2, AttemptState.FAILED)))
+    firsts = [job.key for job in state.jobs.values() if not job.definition.after]
+    return runs.RunJob(dice.choice(firsts), (("day", str(state.now_ms + SECOND)),))
+
+
+@pytest.mark.parametrize(
+    "seed", [*range(40), *(pytest.param(n, marks=pytest.mark.exhaustive) for n in range(40, 1_500))]
+)
+def test_the_repairs_end_all_problems_after_any_edits(seed: int) -> None:
+    dice, state = Random(seed), cluster("a", "b")
+    done(state, ApplyJobs((step("a"), step("b", "default/a"), step("c", "default/b"), step("d", "default/a"))))
+    for _ in range(dice.randrange(5, 40)):
+        if error := internal_error(state, apply(state, some_command(dice, state), state.now_ms + SECOND)):
+            raise error
+        place(state)
+        assert violations(state) == []
+        assert all(run.params == (("day", str(run.slot_ms)),) for run in state.runs.values())
+        assert all(flow_view(state, known) for uid in state.live_flows for known in flows_of(state, uid))
+    end_attempts(state)
+    for _ in range(30):
+        problems = [each for each in listed(state, state.now_ms) if each.kind != "flapping"]
+        if not problems:
+            return
+        repair = advice_for(state, problems[0], 0).repair
+        assert isinstance(repair, RetryFlow | RetryRun), (problems[0], repair)
+        is_flow = isinstance(repair, RetryFlow)
+        done(state, runs.RetryFlow(repair.flow) if is_flow else runs.RunJob(repair.job, again=repair.run))
+        end_attempts(state)
+    pytest.fail(f"still open: {problems}")
