@@ -134,6 +134,11 @@ CALENDAR_RULE_LENGTH_MAX = 32
 CALENDARS_PER_JOB_MAX = 16
 #: A slot on an excluded day moves by at most this many days.
 MOVE_DAYS_MAX = 31
+#: A job remembers this many edits of its calendars, each for the slots of this many days before it.
+FORMER_CALENDARS_KEPT = 32
+FORMER_DAYS_KEPT = 3 * 366
+#: Backlogs of one job. Each edit of its schedule can add two, and the leader decides them at once.
+BACKLOGS_MAX = 16
 #: Cron expressions of one job.
 EXPRESSIONS_PER_JOB_MAX = 16
 #: The latest `not_before` and `not_after`: the end of the year 8999.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from peercron.core.commands.declaration import Bound, Command, command
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.job_file_uploads import JobsPart
-from peercron.core.model.jobs import Definition
+from peercron.core.model.jobs import Backlog, Definition
 from peercron.core.stored_format import since
 
 
@@ -158,6 +158,8 @@ class Fire(Command):
     calendars_index: int = since(4, default=0)
     #: The newest origin of the last of `included_slots`; see `schedule.moved_slots`. 0: the job moves no slots.
     last_origin_ms: int = since(4, default=0)
+    #: The first of `Cursor.backlogs`, if the slots are from there. The positions above are then those in this backlog.
+    backlog: Backlog | None = since(5, default=None)
 
     @property
     def included_slots(self) -> list[int]:

@@ -36,6 +36,8 @@ LABEL_BY_CODE: Final[dict[str, str]] = {
     "max_instances": "overlap",
     "calendar_excluded": "calendar",
     "calendar_not_included": "calendar",
+    "calendar_cannot_move": "calendar",
+    "due_at_edit": "misfire",
     "calendar_had_turn": "calendar",
     "misfire_window": "misfire",
     "already_past": "misfire",

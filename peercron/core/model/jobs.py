@@ -148,6 +148,34 @@ class Definition:
         return (*self.checks, self.trigger.check) if isinstance(self.trigger, ProbeTrigger) else self.checks
 
 
+@dataclass(frozen=True, slots=True)
+class FormerCalendars:
+    """The calendars and the `move` of a job until an edit. They keep its slots in place; see `schedule.pins`."""
+
+    edited_ms: int
+    #: The job's cursor after the edit.
+    cursor_ms: int
+    #: The newest slot that had a run or a ledger entry. 0: none.
+    last_slot_ms: int
+    move: Move | None
+    #: The first day of `included`, counted from 1970-01-01.
+    first_day: int
+    #: One bit for each day, the lowest bit of the first byte first: whether the calendars included it.
+    included: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Backlog:
+    """Undecided slots behind a job's cursor: those of `trigger` after `after_ms`, through `through_ms`.
+
+    They were due when the trigger was replaced, or they belong to a new `at` in the past.
+    """
+
+    trigger: Trigger
+    after_ms: int
+    through_ms: int
+
+
 @as_struct
 @dataclass(frozen=True, slots=True)
 class Job:
@@ -175,6 +203,8 @@ class Job:
     changed_by: str = since(4, default="")
     is_applied: bool = since(4, default=False)
     restored: int = since(4, default=0)
+    #: The oldest first.
+    former_calendars: tuple[FormerCalendars, ...] = since(5, default=())
 
     @property
     def key(self) -> str:
@@ -211,3 +241,5 @@ class Cursor:
     #: The last slot that had its turn, and the newest origin that had one; see `schedule.moved_slots`. 0: none.
     last_slot_ms: int = since(4, default=0)
     last_origin_ms: int = since(4, default=0)
+    #: The exceptions to `after_ms`. The leader decides them first, in this order.
+    backlogs: tuple[Backlog, ...] = since(5, default=())

@@ -60,6 +60,8 @@ class EveryTrigger:
     #: The first and the last instant that can be a slot. 0: no limit.
     not_before_ms: int = since(4, default=0)
     not_after_ms: int = since(4, default=0)
+    #: The zone of the job's days and local times. The instants do not depend on it.
+    timezone: str = since(5, default="UTC")
 
 
 @tagged("at", since=1)
@@ -68,6 +70,8 @@ class AtTrigger:
     """A single slot."""
 
     at_ms: int
+    #: As in `EveryTrigger`.
+    timezone: str = since(5, default="UTC")
 
 
 @tagged("manual", since=1)
@@ -145,6 +149,11 @@ Trigger = (
 TIMED = (CronTrigger, EveryTrigger, AtTrigger)
 #: Triggers whose slots repeat. They can have a first and a last date.
 REPEATING = (CronTrigger, EveryTrigger)
+
+
+def timezone_of(trigger: Trigger) -> str:
+    """Return the name of the job's time zone. A job without a schedule has UTC."""
+    return trigger.timezone if isinstance(trigger, TIMED) else "UTC"
 
 
 def dates_of(trigger: Trigger) -> tuple[int, int]:

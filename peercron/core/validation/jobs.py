@@ -110,6 +110,8 @@ def _invalid_name(key: str, name: str) -> str:
 
 
 def _flaw_of_trigger(trigger: Trigger, level: int) -> str:
+    if isinstance(trigger, EveryTrigger | AtTrigger) and not 0 < len(trigger.timezone) <= NAME_LENGTH_MAX:
+        return coded("invalid_timezone")
     match trigger:
         case CronTrigger():
             if len(trigger.expressions) > EXPRESSIONS_PER_JOB_MAX:

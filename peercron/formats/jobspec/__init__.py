@@ -8,7 +8,7 @@ a job file without loading msgspec.
 >>> from peercron.formats.jobspec.render import render_job
 >>> spec = read_job({"name": "hello", "every": "5s", "shell": "echo hello"})
 >>> spec.definition.trigger
-EveryTrigger(every_ms=5000, anchor_ms=0, not_before_ms=0, not_after_ms=0)
+EveryTrigger(every_ms=5000, anchor_ms=0, not_before_ms=0, not_after_ms=0, timezone='UTC')
 >>> render_job(spec.definition)
 {'name': 'hello', 'every': '5s', 'shell': 'echo hello'}
 """

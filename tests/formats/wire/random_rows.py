@@ -327,6 +327,7 @@ COMMANDS: tuple[commands.Command, ...] = (
         )
     ),
     Fire("12", 3, 1_000, (2_000,), 2_000, 4_000, calendars_index=9, last_origin_ms=3_000),
+    Fire("12", 3, 1_000, (2_000,), 2_000, -1, backlog=jobs.Backlog(triggers.AtTrigger(2_000, "Asia/Tokyo"), 1, 3_000)),
     PauseJob("ops/nightly", until_ms=1_800_000_000_000),
     PauseCluster(3_600_000, 1_800_000_000_000),
     ResumeCluster(1_800_000_000_000),
