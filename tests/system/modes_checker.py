@@ -425,12 +425,15 @@ def start_spreads(record: ClusterRecord, job: Job) -> Iterator[tuple[float, floa
 
 
 def shards_follow_order(record: ClusterRecord, job: Job) -> Violations:
-    """Shards run in the order of the job's nodes, and the run stops after a shard that does not finish."""
+    """Shards run in the order of the job's nodes, and the run stops after a shard that does not finish.
+
+    A node that is killed, and is back within its lease, does its shard again.
+    """
     for run, own in attempts_by_run(record, job).items():
         positions = [job.order.index(attempt.node) for attempt in own]
         if positions != sorted(positions):
             yield own[0].start_ms, f"{run} ran on {nodes_of(own)}, not in the job's order"
-        if not all(attempt.ended for attempt in own[:-1]):
+        if any(not before.ended and before.shard != after.shard for before, after in pairwise(own)):
             yield own[0].start_ms, f"{run} continued after a shard that did not finish"
 
 

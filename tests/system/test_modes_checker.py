@@ -287,3 +287,15 @@ def test_the_checker_finds_violations_without_a_quorum(mode: str, misfire: str, 
     record = CorrectRecord(mode, ("n1", "n2"), misfire)
     change(record)
     assert any(found in each for each in record.violations()), record.violations()
+
+
+def test_a_rolling_run_may_go_on_after_a_lost_shard_was_done_again() -> None:
+    """Without a majority no lease ends. So a node of two that was killed during its shard is back within its lease."""
+    record = CorrectRecord("rolling")
+    lost = record.attempt(9_000)
+    for later in record.attempts:
+        if later.slot_ms == 9_000 and later is not lost:
+            later.start_ms, later.last_ms = later.start_ms + 150, later.last_ms + 150
+    record.add(lost, number=2, start_ms=9_120, last_ms=9_220)
+    lost.ended = False
+    assert not [each for each in record.violations() if "continued after" in each]
