@@ -17,6 +17,7 @@ from peercron.client.leases import TRANSIENT, Grant, Lease, RenewedLease
 from peercron.client.request_encoding import format_duration, name_parameters, name_path, seconds
 from peercron.client.session import SessionManager
 from peercron.clock import LeaseClock
+from peercron.core.item_pauses import default_item_pause_ms
 from peercron.errors import LeaseLost, PeercronError, Refused
 from peercron.formats.api import queues as api
 from peercron.formats.api.endpoint import Endpoint, In, NoQuery, Out
@@ -215,7 +216,8 @@ class Item:
     """One received item.
 
     It can be used in an `async with` block. While the block runs, the item's visibility timeout is extended again and
-    again. At the end of the block, the item is acknowledged. If the block fails, the item returns to the queue instead.
+    again. At the end of the block, the item is acknowledged. If the block fails, the item returns to the queue instead,
+    and waits there 5 s, then 30 s, 3 min, and 15 min each further time.
     If the item is lost, the block is cancelled and raises LeaseLost.
     """
 
@@ -289,12 +291,17 @@ class Item:
         await lease.stop()
         if not lease.lost:
             try:
-                await (self.ack() if error is None else self.nack(reason=repr(error)[:REASON_LENGTH_MAX]))
+                await (self.ack() if error is None else self._return_after(error))
             except PeercronError as failure:
                 if isinstance(failure, Refused) and failure.code == "stale_token":
                     lease.lost = f"item {self.id} was lost before it was done: others may receive it"
                 elif error is None:
                     raise
+
+    async def _return_after(self, error: BaseException) -> None:
+        """Return the item to the queue. After a cancellation or an exit, its work has not failed and needs no pause."""
+        pause = f"{default_item_pause_ms(self.attempts)}ms" if isinstance(error, Exception) else None
+        await self.nack(delay=pause, reason=repr(error)[:REASON_LENGTH_MAX])
 
     def settle(self, error: BaseException | None) -> None:
         """Raise LeaseLost if the item was lost, unless the block failed with an error of its own."""

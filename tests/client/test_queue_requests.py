@@ -187,7 +187,7 @@ def test_a_block_that_fails_returns_its_item(client: Client) -> None:
 
     client.connection.run(test())
     first, second = [body for *_, body in client.connection.take(":nack")]
-    assert first == {"token": 5, "reason": ("ValueError('" + "x" * 999)[:REASON_LENGTH_MAX]}
+    assert first == {"token": 5, "reason": ("ValueError('" + "x" * 999)[:REASON_LENGTH_MAX], "delay": "30000ms"}
     assert second == {"token": 5, "reason": "later", "delay": "2000ms"}
 
 
@@ -247,3 +247,28 @@ def test_a_block_begins_only_while_nobody_else_can_have_its_item(
             await item.end(None)
 
     client.connection.run(test())
+
+
+@pytest.mark.parametrize(("attempts", "delay"), [(1, "5000ms"), (2, "30000ms"), (4, "900000ms"), (77, "900000ms")])
+def test_the_item_of_a_failed_block_waits_longer_each_time(client: Client, attempts: int, delay: str) -> None:
+    client.connection.replies[RECEIVE] = [delivery(ITEM | {"attempts": attempts})]
+
+    async def test() -> None:
+        (item,) = await client.queue.receive(visibility="10s")
+        with pytest.raises(ConnectionError):
+            async with item:
+                raise ConnectionError
+
+    client.connection.run(test())
+    assert [body.get("delay") for *_, body in client.connection.take(":nack")] == [delay]
+
+
+def test_the_item_of_a_cancelled_block_is_ready_at_once(client: Client) -> None:
+    async def test() -> None:
+        (item,) = await client.queue.receive(visibility="10s")
+        with pytest.raises(asyncio.CancelledError):
+            async with item:
+                raise asyncio.CancelledError
+
+    client.connection.run(test())
+    assert [body.get("delay") for *_, body in client.connection.take(":nack")] == [None]

@@ -69,6 +69,8 @@ async def test_each_block_acknowledges_its_item_or_returns_it(client: Client, si
     with pytest.raises(KeyError):
         async with await anext(items):
             raise KeyError("oops")
+    assert (await mail.status())["delayed"] == 1
+    site.node.state.now_ms += 5_000
     async with await anext(items) as item:
         assert (item.payload, item.attempts) == ("two", 2)
     await items.aclose()

@@ -146,7 +146,7 @@ A job has more settings than these options. Write them into a jobs.toml, and use
 @click.option(
     "--retry-cap",
     metavar="DURATION",
-    help="With --retry: the longest pause.  [default: 5m, or --retry-base if that is longer]",
+    help="With --retry: the longest pause.  [default: 5m, or 30 times a --retry-base above 1m]",
 )
 @click.option(
     "--retry-backoff",

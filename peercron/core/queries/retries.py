@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from hashlib import blake2b
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.item_pauses import default_item_pause_ms
 from peercron.core.limits import ATTEMPTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
@@ -28,9 +29,6 @@ UNSTARTED_LEVEL = 3
 UNSTARTED_FREE = 6
 #: From this feature level on, the queue item of a failed run waits before its next delivery.
 ITEM_PAUSES_LEVEL = 4
-#: The default pauses after the failed deliveries of an item. The last one repeats. With the five deliveries that a
-#: queue allows by default, an item outlasts an outage of 18 minutes.
-ITEM_PAUSES_MS = (5_000, 30_000, 180_000, 900_000)
 
 
 def may_retry(run: Run) -> bool:
@@ -88,14 +86,14 @@ def pause_after_failure_ms(run: Run) -> int:
 def item_pause_ms(retry: Retry, deliveries: int) -> int:
     """Return how long a queue item waits after a run for it has failed. `deliveries`: how often it was delivered.
 
-    If the job's `retry` has pauses of its own, they apply. Otherwise ITEM_PAUSES_MS do.
+    If the job's `retry` has pauses of its own, they apply. Otherwise the default pauses do.
 
     >>> [item_pause_ms(Retry(), n) for n in (1, 4, 99)], item_pause_ms(Retry(base_ms=100), 3)
     ([5000, 900000, 900000], 400)
     """
     nth, usual = max(1, deliveries), Retry()
     if (retry.backoff, retry.base_ms, retry.cap_ms) == (usual.backoff, usual.base_ms, usual.cap_ms):
-        return ITEM_PAUSES_MS[min(nth, len(ITEM_PAUSES_MS)) - 1]
+        return default_item_pause_ms(nth)
     return min(retry.cap_ms, _growing_ms(retry, nth))
 
 

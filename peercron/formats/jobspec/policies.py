@@ -9,7 +9,7 @@ from peercron.core import limits
 from peercron.core.model.alerts import PingSignal
 from peercron.core.model.jobs import Definition
 from peercron.core.model.params import Params
-from peercron.core.model.policies import Concurrency, Expect, FlowPolicy, Keep, Misfire, Notify, Retry
+from peercron.core.model.policies import Backoff, Concurrency, Expect, FlowPolicy, Keep, Misfire, Notify, Retry
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.built_in_defaults import DEFAULTS
 from peercron.formats.jobspec.exit_codes import read_exit_codes, render_exit_codes
@@ -22,6 +22,8 @@ from peercron.units import format_duration, format_size, parse_size
 
 EXPECTATIONS: Final = ("start", "end", "success")
 _DAY_MS: Final = 86_400_000
+#: From a first pause of at most this length, the pauses can double twice below the usual cap.
+_SHORT_BASE_MS_MAX: Final = 60_000
 
 
 def read_policies(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
@@ -212,17 +214,26 @@ def _retry(given: RetryTable | None, add_problem: AddProblem) -> Retry:
     if given is None:
         return Retry()
     base_ms = duration_ms("retry.base", given.base, add_problem)
-    cap_ms = max(DEFAULTS.retry.cap_ms, base_ms)
+    cap_ms = _default_cap_ms(given.backoff, base_ms)
     if isinstance(given.cap, str):
         cap_ms = duration_ms("retry.cap", given.cap, add_problem)
     return Retry(given.max, given.backoff, base_ms, cap_ms, given.jitter, given.on)
+
+
+def _default_cap_ms(backoff: Backoff, base_ms: int) -> int:
+    """Return the longest pause of a `retry` without `cap`. A long `base` gets the same room to grow as the default."""
+    usual = DEFAULTS.retry
+    if backoff is Backoff.FIXED or base_ms <= _SHORT_BASE_MS_MAX:
+        return max(usual.cap_ms, base_ms)
+    return max(base_ms, min(base_ms * usual.cap_ms // usual.base_ms, limits.TIMEOUT_MS_MAX))
 
 
 def _render_retry(retry: Retry) -> dict[str, Any]:
     default = DEFAULTS.retry
     table: dict[str, Any] = {"max": retry.max}
     table |= {key: str(value) for key in ("backoff", "on") if (value := getattr(retry, key)) != getattr(default, key)}
-    for key, field in (("base", "base_ms"), ("cap", "cap_ms")):
-        if getattr(retry, field) != getattr(default, field):
-            table[key] = format_duration(getattr(retry, field))
+    if retry.base_ms != default.base_ms:
+        table["base"] = format_duration(retry.base_ms)
+    if retry.cap_ms != default.cap_ms or retry.cap_ms != _default_cap_ms(retry.backoff, retry.base_ms):
+        table["cap"] = format_duration(retry.cap_ms)
     return table | ({} if retry.jitter else {"jitter": False})

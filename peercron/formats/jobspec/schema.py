@@ -120,7 +120,7 @@ class RetryTable(Table):
     max: Annotated[int, Key(limits={"minimum": 0, "maximum": limits.RETRIES_MAX})]
     backoff: Backoff = Backoff.EXPONENTIAL
     base: Annotated[str, _DURATION] = "10s"
-    cap: Annotated[str | msgspec.UnsetType, Key("default: 5m, or `base` if that is longer", duration=True)] = (
+    cap: Annotated[str | msgspec.UnsetType, Key("default: 5m, or 30 times a `base` above 1m", duration=True)] = (
         msgspec.UNSET
     )
     jitter: bool = True

@@ -7,6 +7,7 @@ from datetime import date, datetime
 import pytest
 
 from peercron import Job
+from peercron.core.queries.retries import item_pause_ms
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_document, read_job
 from peercron.formats.jobspec.render import render_job
@@ -24,7 +25,14 @@ def read(**keys):
 
 @pytest.mark.parametrize(
     ("retry", "cap_ms"),
-    [({"base": "30m"}, 1_800_000), ({"base": "1m"}, 300_000), ({"base": "30m", "cap": 7_200}, 7_200_000)],
+    [
+        ({"base": "30m"}, 54_000_000),
+        ({"base": "30m", "backoff": "fixed"}, 1_800_000),
+        ({"base": "1m"}, 300_000),
+        ({"base": "30m", "cap": 7_200}, 7_200_000),
+        ({"base": "2m", "cap": "5m"}, 300_000),
+        ({"base": "2d"}, 30 * 86_400_000),
+    ],
 )
 def test_the_cap_rises_with_the_base(retry, cap_ms):
     assert read(retry={"max": 3} | retry).retry.cap_ms == cap_ms
@@ -81,3 +89,9 @@ def test_a_job_class_has_the_keys_as_attributes():
     table = render_job(read(**job_keys(Pay)))
     assert (table["schedule"], table["not_before"]) == ("0 9 1 * *; 0 9 15 * *", "2027-01-01")
     assert (table["calendar"], table["exit_codes"]) == (Pay.calendar, Pay.exit_codes)
+
+
+@pytest.mark.parametrize(("backoff", "minutes"), [("exponential", [30, 60, 120, 240]), ("linear", [30, 60, 90, 120])])
+def test_pauses_grow_from_a_long_base(backoff, minutes):
+    retry = read(retry={"max": 4, "base": "30m", "backoff": backoff}).retry
+    assert [item_pause_ms(retry, nth) // 60_000 for nth in (1, 2, 3, 4)] == minutes

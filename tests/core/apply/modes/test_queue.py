@@ -28,6 +28,7 @@ from peercron.core.commands.message_queues import (
     ReplayItems,
 )
 from peercron.core.commands.runs import CancelRun, RunJob
+from peercron.core.item_pauses import ITEM_PAUSES_MS
 from peercron.core.limits import ATTEMPTS_MAX, POSTED_RUNS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.message_queues import Item
@@ -37,7 +38,6 @@ from peercron.core.model.triggers import EveryTrigger, ManualTrigger, QueueTrigg
 from peercron.core.planner.planner import Planner
 from peercron.core.queries import queue_item_runs as queue_rules
 from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.queries.retries import ITEM_PAUSES_MS
 from peercron.core.queries.runs import entries_of, find_entry
 from peercron.core.reasons import words
 from peercron.views.explain import explain
