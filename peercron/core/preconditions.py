@@ -11,6 +11,8 @@ from peercron.core.command_result import Refusal, Refused, refuse
 ANY_REVISION: Final = -1
 #: Below this feature level, no object has ANY_REVISION, and commands have no `if_exists`.
 PRECONDITIONS_LEVEL: Final = 4
+#: Below this feature level, DeleteQueue has no `if_revision`, and the node compares before it proposes.
+QUEUE_DELETION_LEVEL: Final = 5
 
 
 def is_expected(state: ClusterState, if_revision: int | None, revision: int) -> bool:

@@ -267,6 +267,8 @@ def delete_queue(state: ClusterState, command: DeleteQueue) -> Verdict:
     key = f"{command.namespace}/{command.name}"
     if key not in state.queues:
         return no_queue(state, key)
+    if not is_expected(state, command.if_revision, state.queues[key].revision):
+        return refuse(state.index, Refusal.CONFLICT, "queue_revision", key, state.queues[key].revision)
     if key in state.items:
         return refuse(state.index, Refusal.CONFLICT, "queue_not_empty", key, len(state.items[key]))
     del state.queues[key]

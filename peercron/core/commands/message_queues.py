@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from peercron.core.commands.declaration import KEY, NAME, PLACE, Bound, Command, command
 from peercron.core.limits import ITEM_BYTES_MAX, OWNER_LENGTH_MAX
+from peercron.core.stored_format import since
 
 
 @command("put_queue", since=2, bounds={**PLACE, "dead_letters": NAME})
@@ -26,6 +27,8 @@ class DeleteQueue(Command):
 
     namespace: str
     name: str
+    #: Refuse the command (conflict) unless the queue has this revision. None: do not check.
+    if_revision: int | None = since(5, default=None)
 
 
 @command(

@@ -9,6 +9,7 @@ from typing import Any, Generic, TypeVar
 
 from aiohttp import web
 
+from peercron.daemon.http.preconditions import refuse_revision
 from peercron.daemon.http.request_parameters import Route
 from peercron.daemon.http.request_parser import RequestParser
 from peercron.daemon.http.response import blocking_response, json_response
@@ -63,10 +64,13 @@ def serves_response(
 ) -> Callable[[Callable[[web.Request, In], Awaitable[web.StreamResponse]]], Route]:
     """Like `serves`, for a handler that builds the response itself, such as a stream or a file."""
     parser = RequestParser(endpoint.takes)
+    is_plain_deletion = endpoint.method == "DELETE" and "If-Match" not in endpoint.headers
 
     def decorate(handler: Callable[[web.Request, In], Awaitable[web.StreamResponse]]) -> Route:
         @wraps(handler)
         async def handle(request: web.Request) -> web.StreamResponse:
+            if is_plain_deletion:
+                refuse_revision(request)
             return await handler(request, await parser.parse(request))
 
         parameters = frozenset((*endpoint.reads.parameters, *parser.query_names))

@@ -54,6 +54,12 @@ def revision_to_delete(request: web.Request) -> int | None:
     return None if revision == ANY_REVISION else revision
 
 
+def refuse_revision(request: web.Request) -> None:
+    """Raise Refused if the deletion of something without revisions has a condition other than `If-Match: *`."""
+    if revision_to_delete(request) is not None:
+        raise Refused("conflict", "nothing was deleted: this has no revision, so the only condition is If-Match: *")
+
+
 def expected_existence(request: web.Request, kind: str) -> bool | None:
     """Return whether an object without revisions, such as a pool, must exist. None: the write is unconditional."""
     revision = expected_revision(request)

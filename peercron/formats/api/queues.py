@@ -383,7 +383,9 @@ PUT: Final = Endpoint[QueueBody, QueueView](
     responses={200: Content(QueueView, headers=("ETag",))},
     headers=("If-Match", "If-None-Match"),
 )
-DELETE: Final = Endpoint[NoQuery, QueueDeleted]("deleteQueue", "DELETE", _QUEUE, Scope.DATA)
+DELETE: Final = Endpoint[NoQuery, QueueDeleted](
+    "deleteQueue", "DELETE", _QUEUE, Scope.DATA, headers=("If-Match", "If-None-Match")
+)
 PUT_ITEM: Final = Endpoint[ItemBody, ItemPut](
     "putItem",
     "POST",

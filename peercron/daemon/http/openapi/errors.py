@@ -89,7 +89,7 @@ def refusals_of(route: Endpoint[Any, Any]) -> list[int]:
         found |= {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}
     if route.of_run is not None:
         found.add(HTTPStatus.UNAUTHORIZED)
-    if "If-Match" in route.headers:
+    if "If-Match" in route.headers or route.method == "DELETE":
         found.add(HTTPStatus.PRECONDITION_FAILED)
     return sorted(found.union(route.extra_errors).difference(route.missing_errors))
 

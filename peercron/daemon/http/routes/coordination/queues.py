@@ -24,13 +24,14 @@ from peercron.core.commands.message_queues import (
 )
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.message_queues import Item, Queue, oldest_ms
+from peercron.core.preconditions import QUEUE_DELETION_LEVEL
 from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.reasons import words
+from peercron.core.reasons import coded, words
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.disconnects import is_disconnected
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.interfaces import QUEUE_WAITERS, node_of
-from peercron.daemon.http.preconditions import revision_to_replace
+from peercron.daemon.http.preconditions import revision_to_delete, revision_to_replace
 from peercron.daemon.http.request_parameters import (
     fresh_state,
     path_key,
@@ -119,8 +120,14 @@ async def put_queue(request: web.Request, body: api.QueueBody) -> Reply[api.Queu
 
 @serves(api.DELETE)
 async def delete_queue(request: web.Request, _: NoQuery) -> api.QueueDeleted:
-    """Delete an empty queue and its settings."""
-    await commit(request, DeleteQueue(*_namespace_and_name(request)))
+    """Delete an empty queue and its settings. With If-Match, the queue must still have that revision."""
+    key, revision = path_key(request), revision_to_delete(request)
+    if revision is not None and node_of(request).state.level < QUEUE_DELETION_LEVEL:
+        present = _find_queue(await fresh_state(request), key).revision
+        if present != revision:
+            raise Refused("conflict", words(coded("queue_revision", key, present)))
+        revision = None
+    await commit(request, DeleteQueue(*_namespace_and_name(request), revision))
     return {"deleted": path_key(request)}
 
 

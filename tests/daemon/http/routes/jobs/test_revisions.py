@@ -202,3 +202,27 @@ async def test_a_revision_that_needs_something_deleted_is_not_restored(site: Sit
         refused = await site.ask("POST", f"{JOB}:rollback", {"dry_run": dry_run})
         assert (refused.status, "gone" in refused.json["detail"]) == (422, True)
     assert (await site.get(JOB)).json["revision"] == job["revision"]
+
+
+@pytest.mark.parametrize("path", OBJECTS)
+async def test_a_deletion_obeys_its_precondition(site: Site, path: str) -> None:
+    await site.ask("PUT", path, OBJECTS[path])
+    for headers in ({"If-Match": '"987654"'}, {"If-None-Match": "*"}):
+        assert (await site.ask("DELETE", path, headers=headers)).status == 412
+    assert (await site.ask("DELETE", path, headers={"If-Match": "yesterday"})).status == 400
+    assert (await site.ask("DELETE", path, headers={"If-Match": "*"})).status == 200
+
+
+@pytest.mark.parametrize("level", [4, 5])
+async def test_a_queue_is_deleted_only_in_the_revision_that_was_seen(site: Site, level: int) -> None:
+    site.node.state.level, path = level, "/v1/queues/default/q"
+    seen = (await site.ask("PUT", path, {})).json
+    changed = (await site.ask("PUT", path, {"max_attempts": 9})).json
+    assert (await site.ask("DELETE", path, headers=matching(seen))).status == 412
+    assert (await site.ask("DELETE", path, headers=matching(changed))).status == 200
+
+
+async def test_a_purge_does_not_ignore_a_precondition(site: Site) -> None:
+    await site.ask("POST", "/v1/queues/default/q/items", {"payload": 1})
+    assert (await site.ask("DELETE", "/v1/queues/default/q/items", headers={"If-Match": '"1"'})).status == 412
+    assert (await site.get("/v1/queues/default/q")).json["items"] == 1
