@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import codecs
 import csv
 import re
 from dataclasses import dataclass
 from datetime import date
 
 from peercron.cli.jobs.calendars.ics_options import IcsOptions
+from peercron.cli.jobs.calendars.rule_limit import fitted
+from peercron.core.limits import CALENDAR_RULES_MAX
 from peercron.core.reasons import words
 from peercron.core.schedule.calendars import WEEKDAYS, flaw_of_rule
 from peercron.errors import ConfigError, Problem
@@ -35,6 +38,8 @@ _OF_THE_ROW = re.compile(
     r"|stand|ge[äa]e?ndert|aktualisiert|erstellt)\b"
 )
 _ICS = re.compile(rb"\A\W*BEGIN:VCALENDAR", re.IGNORECASE)
+#: How the files of spreadsheet programs begin: .xlsx and .ods, and .xls.
+_WORKBOOKS = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
 #: Matches the break in a long line of iCalendar.
 _FOLD = re.compile(rb"\r?\n[ \t]")
 #: Matches the gap between two words of a column name, as in end_date and endDate.
@@ -63,11 +68,7 @@ class _Header:
 def read_calendar(data: bytes, name: str, options: IcsOptions | None = None) -> tuple[list[str], list[str]]:
     """Return the rules of a calendar file in any format, and notes for the user. Raises ConfigError."""
     options = options or IcsOptions()
-    try:
-        # iCalendar may break a long line inside a character.
-        text = with_newlines(decode_text(_FOLD.sub(b"", data) if _ICS.search(data) else data)).strip()
-    except TextError as error:
-        raise ConfigError([Problem(name, str(error))]) from None
+    text = _decoded(data, name).strip()
     if text.startswith("<"):
         raise ConfigError([Problem(name, "is a web page or XML, not a calendar; download the file itself")])
     if not text.upper().startswith("BEGIN:VCALENDAR"):
@@ -75,13 +76,40 @@ def read_calendar(data: bytes, name: str, options: IcsOptions | None = None) -> 
             raise ConfigError([Problem(name, "has events of iCalendar, but its first line must be BEGIN:VCALENDAR")])
         if options.zone or options.ignore or options.observances:
             raise ConfigError([Problem(name, "is no .ics file, so --tz, --ignore and --observances do not apply")])
-        return parse_rules(data, name), []
+        return _within_limit(parse_rules(data, name), options.today)
     try:
         from peercron.cli.jobs.calendars.ics_files import read_ics
     except ModuleNotFoundError as error:
         advice = "install the extra ics: pip install 'peercron[ics]'"
         raise ConfigError([Problem(name, f"is an .ics file, which needs the module {error.name}; {advice}")]) from None
     return read_ics(text, name, options)
+
+
+def _decoded(data: bytes, name: str) -> str:
+    """Return the text of a file, with plain line ends. Raises ConfigError.
+
+    Only the names of days depend on the encoding, and they are ignored. So a list of days that is not Unicode can be
+    read as Windows-1252, whatever it is. Not so iCalendar, whose titles count for `--ignore`.
+    """
+    is_ics = _ICS.search(data) is not None
+    try:
+        return with_newlines(decode_text(_FOLD.sub(b"", data) if is_ics else data))  # a fold may split a character
+    except TextError as error:
+        if data.startswith(_WORKBOOKS):
+            raise ConfigError([Problem(name, "is a workbook or an archive; save the days as CSV")]) from None
+        if is_ics or b"\0" in data:
+            raise ConfigError([Problem(name, str(error))]) from None
+    return with_newlines(data.removeprefix(codecs.BOM_UTF8).decode("cp1252", errors="replace"))
+
+
+def _within_limit(rules: list[str], today: date) -> tuple[list[str], list[str]]:
+    """Return the rules as they are if a calendar may have so many. Otherwise fewer, and notes on what they lack."""
+    if len(rules) <= CALENDAR_RULES_MAX:
+        return rules, []
+    lasting = {rule for rule in rules if rule in WEEKDAYS or _is_yearly(rule)}
+    ranges = (rule.split("..") for rule in rules if rule not in lasting)
+    dated = [(date.fromisoformat(days[0]), date.fromisoformat(days[-1])) for days in ranges]
+    return fitted(lasting, dated, today)[:2]
 
 
 def parse_rules(data: bytes, name: str) -> list[str]:
@@ -92,10 +120,7 @@ def parse_rules(data: bytes, name: str) -> list[str]:
     >>> parse_rules(b"2026-12-25;Christmas Day\nSaturday", "holidays.csv")
     ['2026-12-25', 'sat']
     """
-    try:
-        lines = with_newlines(decode_text(data)).split("\n")
-    except TextError as error:
-        raise ConfigError([Problem(name, str(error))]) from None
+    lines = _decoded(data, name).split("\n")
     rules, problems = list[str](), list[Problem]()
     header: _Header | None = None
     for number, line in enumerate(lines, 1):

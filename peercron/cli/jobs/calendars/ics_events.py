@@ -11,19 +11,19 @@ from typing import Any, Final
 
 import icalendar
 import recurring_ical_events
+from dateutil.rrule import rrulestr
 
+from peercron.cli.jobs.calendars.rule_limit import Days
 from peercron.core.schedule.calendars import WEEKDAYS
 from peercron.core.schedule.zones import zone_named
 
-#: The first and the last day of an event.
-Days = tuple[date, date]
 #: A VEVENT.
 Event = Any
 
 #: A recurrence may have this many events on one day.
 EVENTS_PER_DAY_MAX: Final = 24
 ONE_DAY: Final = timedelta(days=1)
-_TIME_KEYS: Final = ("DTSTART", "DTEND", "DURATION", "RRULE", "RDATE", "EXDATE", "RECURRENCE-ID")
+_TIME_KEYS: Final = ("DTSTART", "DTEND", "DURATION", "RRULE", "RDATE", "EXRULE", "EXDATE", "RECURRENCE-ID")
 #: Matches the description of a day that is no day off.
 _OBSERVANCE: Final = re.compile(r"\Aobservance\b|not a public holiday", re.IGNORECASE)
 #: In each language, the second line of Google's description says how to hide such days.
@@ -41,7 +41,7 @@ class ZoneNeeded(Exception):
 def read_events(text: str) -> tuple[list[Event], tzinfo | None]:
     """Return the events of a file, and the time zone that it names for all of them. Raises ValueError."""
     text = "\n".join(line.rstrip() for line in re.sub(r"\n[ \t]", "", text).split("\n"))
-    text = re.sub(r"(?im)^(?:RRULE|EXDATE|RDATE):\n", "", text)  # some programs write them without a value
+    text = re.sub(r"(?im)^(?:RRULE|EXRULE|EXDATE|RDATE):\n", "", text)  # some programs write them without a value
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")  # about time zones with unusual names
         calendars = icalendar.Calendar.from_ical(text.encode(), multiple=True)  # a text could be taken for a path
@@ -110,13 +110,14 @@ def check(event: Event) -> None:
             raise EventError(f"{key or 'a line'} is invalid: {why:.120}")
     if "DTSTART" not in event:
         raise EventError("has no DTSTART")
-    for rule in _listed(event, "RRULE"):
+    rules = [(name, each) for name in ("RRULE", "EXRULE") for each in _listed(event, name)]
+    for key, rule in rules:
         frequency = "".join(rule.get("FREQ", ())).upper()
         times = prod(len(rule.get(part, "1")) for part in ("BYHOUR", "BYMINUTE", "BYSECOND"))
         if frequency in ("SECONDLY", "MINUTELY") or times * (24 if frequency == "HOURLY" else 1) > EVENTS_PER_DAY_MAX:
             raise EventError(f"repeats more than {EVENTS_PER_DAY_MAX} times a day; a calendar has only days")
         if not frequency or min(rule.get("INTERVAL", [1])) < 1:
-            raise EventError("RRULE must have a FREQ, and an INTERVAL of 1 or more")
+            raise EventError(f"{key} must have a FREQ, and an INTERVAL of 1 or more")
 
 
 def repeats(event: Event) -> bool:
@@ -137,20 +138,46 @@ def occurrences(series: Sequence[Event], first: date, last: date) -> list[Event]
     calendar = icalendar.Calendar()
     for event in series:
         event.setdefault("UID", "")
-        calendar.add_component(event)
+        calendar.add_component(_with_exrules_as_dates(event, last + ONE_DAY))
     found: list[Event] = recurring_ical_events.of(calendar).between(first, last + ONE_DAY)
     return found
+
+
+def _with_exrules_as_dates(event: Event, last: date) -> Event:
+    """Return the event with an EXDATE for each time of its EXRULEs through `last`. The expansion knows no EXRULE."""
+    if "EXRULE" not in event:
+        return event
+    start = _value(event["DTSTART"])
+    zone = start.tzinfo if isinstance(start, datetime) else None
+    begin, excluded = _on_the_clock(start, zone), list[date]()
+    for rule in _listed(event, "EXRULE"):
+        parts = icalendar.vRecur({key: values for key, values in rule.items() if key != "UNTIL"})
+        ends = [_on_the_clock(until, zone, time.max) for until in (last, *rule.get("UNTIL", ()))]
+        times = rrulestr(parts.to_ical().decode(), dtstart=begin).between(begin, min(ends), inc=True)
+        excluded += [at.replace(tzinfo=zone) if isinstance(start, datetime) else at.date() for at in times]
+    copy = icalendar.Event(event)
+    if excluded:
+        copy["EXDATE"] = [*_listed(event, "EXDATE"), icalendar.vDDDLists(excluded)]
+    return copy
+
+
+def _on_the_clock(at: date, zone: tzinfo | None, time_of_day: time = time.min) -> datetime:
+    """Return what the clocks of the zone show at a time, without the zone. A date gets `time_of_day`."""
+    if not isinstance(at, datetime):
+        return datetime.combine(at, time_of_day)
+    return (at.astimezone(zone) if zone and at.tzinfo else at).replace(tzinfo=None)
 
 
 def days_of(event: Event, zone: tzinfo | None, zone_of_file: tzinfo | None) -> Days:
     """Return the days that an event touches. Its end is exclusive. Raises EventError and ZoneNeeded.
 
-    Times count in `zone`, or else in their own zone. Times in UTC count in the zone of the file.
+    Times count in `zone`, or else in their own zone. Times in UTC count in the zone of the file. An event from midnight
+    to midnight is how some programs write an all-day event, so it has the same days in every zone.
     """
     start = _value(event["DTSTART"])
     end = _value(event["DTEND"]) if "DTEND" in event else start + event["DURATION"].dt if "DURATION" in event else start
     begin, finish = (at if isinstance(at, datetime) else datetime.combine(at, time()) for at in (start, end))
-    if begin.tzinfo is not None:
+    if begin.tzinfo is not None and not _is_all_day(begin, finish):
         is_utc = begin.tzname() == "UTC"
         there = zone or (zone_of_file if is_utc else begin.tzinfo)
         if there is None and begin.time() != time():
@@ -160,6 +187,12 @@ def days_of(event: Event, zone: tzinfo | None, zone_of_file: tzinfo | None) -> D
     if finish.date() < begin.date():
         raise EventError(f"ends on {finish.date()}, before its first day {begin.date()}")
     return begin.date(), max(begin, finish - timedelta(microseconds=1)).date()
+
+
+def _is_all_day(begin: datetime, finish: datetime) -> bool:
+    """Return whether an event lasts from a midnight to a later one, or to the last minute of a day."""
+    start, end = (_on_the_clock(at, begin.tzinfo) for at in (begin, finish))
+    return start < end and start.time() == time.min and not time.min < end.time() < time(23, 59)
 
 
 def _value(given: Any) -> date:
@@ -172,7 +205,8 @@ def lasting_rules(series: Sequence[Event], today: date) -> list[str]:
     """Return rules such as 12-25 or sat if they have the same days from today on as the series. Otherwise []."""
     event, *changes = series
     rules = _listed(event, "RRULE")
-    if changes or len(rules) != 1 or "EXDATE" in event or "RDATE" in event or isinstance(event["DTSTART"].dt, datetime):
+    has_exceptions = any(key in event for key in ("EXDATE", "EXRULE", "RDATE"))
+    if changes or len(rules) != 1 or has_exceptions or isinstance(event["DTSTART"].dt, datetime):
         return []
     rule = {key: [str(each).upper() for each in values] for key, values in rules[0].items() if key != "WKST"}
     first, last = days_of(event, None, None)

@@ -8,16 +8,14 @@ from datetime import date, timedelta, tzinfo
 from typing import Final
 
 from peercron.cli.jobs.calendars import ics_events as events
-from peercron.cli.jobs.calendars.ics_events import ONE_DAY, Days, Event
+from peercron.cli.jobs.calendars.ics_events import ONE_DAY, Event
 from peercron.cli.jobs.calendars.ics_options import IcsOptions
-from peercron.core.limits import CALENDAR_RULES_MAX
+from peercron.cli.jobs.calendars.rule_limit import Days, fitted
 from peercron.errors import ConfigError, Problem
 from peercron.units import counted
 
 #: Recurrences are expanded for this many years after the present one, and endless ones also for as many before it.
 YEARS_EXPANDED: Final = 10
-#: If a file has too many rules, those of this time before today still stay, because a slot can move in from there.
-PAST_KEPT: Final = timedelta(days=62)
 #: An event that ends after the last expanded year is noticed if it occurs within this time after it.
 LOOK_AHEAD: Final = timedelta(days=4 * 366)
 PROBLEMS_SHOWN: Final = 10
@@ -48,13 +46,12 @@ def read_ics(text: str, name: str, options: IcsOptions) -> tuple[list[str], list
     if not days.lasting and not days.dated:
         why = "; ".join(days.notes()) or ("all of them are cancelled or too long ago" if found else "it has no events")
         raise ConfigError([Problem(name, f"has no days: {why}")])
-    dated, cuts, is_short = _fitted(_merged(days.dated), CALENDAR_RULES_MAX - len(days.lasting), options.today)
-    rules = [*sorted(days.lasting), *(str(first) if first == last else f"{first}..{last}" for first, last in dated)]
+    rules, cuts, is_short = fitted(days.lasting, days.dated, options.today)
     notes = days.notes() + cuts
     if days.is_cut and not is_short:
         notes.append(f"repeating events were expanded through {days.horizon}; set the calendar again before then")
-    if not days.lasting and dated[-1][1] < options.today:
-        notes.append(f"the last day of the file is {dated[-1][1]}, which has passed")
+    if not days.lasting and (last_day := max(last for _, last in days.dated)) < options.today:
+        notes.append(f"the last day of the file is {last_day}, which has passed")
     return rules, notes
 
 
@@ -119,28 +116,3 @@ def _titles(titles: Sequence[str]) -> str:
     distinct = [f"{title!r:.60}" for title in dict.fromkeys(titles)]
     shown = ", ".join(distinct[:TITLES_SHOWN]) + ", …" * (len(distinct) > TITLES_SHOWN)
     return counted(len(titles), "event") + f" ({shown})" * bool(titles)
-
-
-def _merged(ranges: set[Days]) -> list[Days]:
-    """Return the ranges in order. Ranges that touch or overlap become one."""
-    merged: list[Days] = []
-    for first, last in sorted(ranges):
-        if merged and (first - merged[-1][1]).days <= 1:
-            merged[-1] = (merged[-1][0], max(last, merged[-1][1]))
-        else:
-            merged.append((first, last))
-    return merged
-
-
-def _fitted(ranges: list[Days], room: int, today: date) -> tuple[list[Days], list[str], bool]:
-    """Return at most `room` ranges, notes on the others, and whether future ones are among these.
-
-    The oldest go first, then the most distant ones.
-    """
-    limit = f"a calendar has at most {CALENDAR_RULES_MAX:,} rules"
-    old = min(max(0, len(ranges) - room), sum(last < today - PAST_KEPT for _, last in ranges))
-    notes = [f"{limit}, so the days through {ranges[old - 1][1]} were left out"] if old else []
-    kept, distant = ranges[old : old + room], ranges[old + room :]
-    if distant:
-        notes.append(f"{limit}, so the days after {kept[-1][1]} were left out; set the calendar again before then")
-    return kept, notes, bool(distant)

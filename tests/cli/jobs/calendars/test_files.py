@@ -1,8 +1,12 @@
 from __future__ import annotations
 
+from datetime import date, timedelta
+
 import pytest
 
-from peercron.cli.jobs.calendars.files import parse_rules
+from peercron.cli.jobs.calendars.files import parse_rules, read_calendar
+from peercron.core.limits import CALENDAR_RULES_MAX
+from peercron.core.schedule.calendars import holds
 from peercron.errors import ConfigError
 
 RULES = ["2026-12-25", "2026-12-31..2027-01-01", "05-01", "sat"]
@@ -114,3 +118,44 @@ def test_the_date_of_a_change_is_no_day_of_the_calendar(text: str) -> None:
 def test_a_row_that_may_be_a_range_never_becomes_single_days(text: str, message: str) -> None:
     with pytest.raises(ConfigError, match=message):
         parse_rules(text.encode(), "holidays")
+
+
+def table_of_japan(days):
+    """Return a file in the form in which Japan publishes its holidays. In Shift JIS, 表 ends with a backslash."""
+    rows = [f"{day.year}/{day.month}/{day.day},休日表" for day in days]
+    return "\r\n".join(["国民の祝日・休日月日,国民の祝日・休日名称", *rows, ""]).encode("cp932")
+
+
+def test_a_long_table_in_shift_jis_keeps_all_its_days():
+    days = [
+        date(1955, 1, 1) + timedelta(days=n // 8 * 199 + (0, 1, 2, 20, 50, 90, 130, 170)[n % 8]) for n in range(1_067)
+    ]
+    rules, notes = read_calendar(table_of_japan(days), "syukujitsu.csv")
+    every_day = (date(1954, 1, 1) + timedelta(days=n) for n in range(28_000))
+    assert [day for day in every_day if holds(tuple(rules), day)] == days
+    assert (len(rules) <= CALENDAR_RULES_MAX, notes) == (True, [])
+
+
+def test_a_table_with_too_many_rules_loses_its_oldest_days_with_a_note():
+    days = [date(1955, 1, 1) + timedelta(days=25 * n) for n in range(1_067)]
+    rules, (note,) = read_calendar(b"sat\n" + table_of_japan(days).partition(b"\n")[2], "h.csv")
+    assert rules == ["sat", *map(str, days[68:])]
+    assert f"through {days[67]} were left out" in note
+
+
+@pytest.mark.parametrize(
+    ("text", "encoding"),
+    [
+        ("Tag;Name;geändert\n24.12.2026 – 26.12.2026;Grüße;1.1.2020", "cp1252"),
+        ("2026-12-24..2026-12-26,성탄절", "cp949"),
+        ("2026-12-24..2026-12-26,圣诞节", "gbk"),
+    ],
+)
+def test_the_encoding_of_names_does_not_matter(text, encoding):
+    assert read_calendar(text.encode(encoding), "h.csv") == (["2026-12-24..2026-12-26"], [])
+
+
+def test_a_workbook_is_refused_with_one_message():
+    with pytest.raises(ConfigError, match="CSV") as caught:
+        read_calendar(b"PK\x03\x04\x14\x00\x06\x00\x08\x00\xdf\xa4\n\xd2\x6c\n", "h.xlsx")
+    assert len(caught.value.problems) == 1

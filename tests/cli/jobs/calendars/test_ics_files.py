@@ -133,3 +133,41 @@ def test_a_missing_library_names_the_extra(monkeypatch):
     monkeypatch.setitem(sys.modules, "icalendar", None)
     with pytest.raises(ConfigError, match=r"peercron\[ics\]"):
         read(ics("DTSTART:20261225"))
+
+
+@pytest.mark.parametrize("zone", ["Asia/Tokyo", "America/New_York"])
+@pytest.mark.parametrize(
+    "event",
+    [
+        "DTSTART:20261225T000000Z  DTEND:20261226T000000Z",
+        "DTSTART:20261225T000000Z  DTEND:20261225T235959Z",
+        "DTSTART:20261225T000000Z  DURATION:P1D",
+        "DTSTART;TZID=Europe/Berlin:20261225T000000  DTEND;TZID=Europe/Berlin:20261226T000000",
+    ],
+)
+def test_an_event_from_midnight_to_midnight_is_its_day_in_every_zone(event, zone):
+    assert read(ics(event), zone=ZoneInfo(zone))[0] == ["2026-12-25"]
+    assert read(ics(event, head=f"X-WR-TIMEZONE:{zone}\r\n"))[0] == ["2026-12-25"]
+
+
+@pytest.mark.parametrize(
+    ("start", "exceptions", "rules"),
+    [
+        (":20261224", "EXRULE:FREQ=WEEKLY;BYDAY=FR,SA", "2026-12-24 2026-12-27"),
+        (":20261224", "EXRULE:FREQ=DAILY;COUNT=2  EXDATE:20261227", "2026-12-26"),
+        (";TZID=Asia/Tokyo:20261224T080000", "EXRULE:FREQ=DAILY;UNTIL=20261225T230000Z", "2026-12-27"),
+    ],
+)
+def test_exrule_takes_days_out(start, exceptions, rules):
+    assert read(ics(f"DTSTART{start}  RRULE:FREQ=DAILY;COUNT=4  {exceptions}"))[0] == rules.split()
+
+
+def test_an_endless_event_with_exrule_is_no_rule_of_each_week():
+    rules, _ = read(ics("DTSTART:20261107  RRULE:FREQ=WEEKLY  EXRULE:FREQ=YEARLY;BYMONTH=12;BYDAY=SA"))
+    assert rules[3:5] == ["2026-11-28", "2027-01-02"]
+
+
+@pytest.mark.parametrize("rule", ["FREQ=SECONDLY", "BYDAY=SA", "FREQ=DAILY;COUNT=x"])
+def test_a_bad_exrule_is_refused(rule):
+    with pytest.raises(ConfigError, match=r"EXRULE|times a day"):
+        read(ics(f"DTSTART:20261107  RRULE:FREQ=WEEKLY  EXRULE:{rule}"))
