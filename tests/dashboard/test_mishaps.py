@@ -221,12 +221,16 @@ async def test_an_edited_key_still_expires(cluster, page):
     assert (entry["value"], entry["ttl"]) == (2, "1h30m")
 
 
-async def test_the_retry_of_a_flow_names_a_step_that_has_moved_since(cluster, page):
+async def test_the_retry_of_a_flow_names_moved_and_new_steps(cluster, page):
     add(cluster, "extract", shell="false")
     cluster.add_job({"name": "load", "shell": "true", "after": ["extract"]})
     flow = cluster.request("POST", "/v1/jobs/extract:run", {})["id"]
     wait_for(lambda: cluster.request("GET", f"/v1/flows/{flow}")["finished_at"], "the end of the flow")
     cluster.request("POST", "/v1/jobs/load:move", {"name": "publish"})
+    cluster.add_job({"name": "mail", "shell": "true", "after": ["extract"]})
+    steps = cluster.request("GET", f"/v1/flows/{flow}")["steps"]
+    assert [step["job"] for step in steps] == ["default/extract", "default/publish"]
     await go(page, f"#/flow/{flow}", "extract")
     await page.click(".head button", "Retry from step")
     await page.says(f"{DIALOG} .affected-list", "publish")
+    await page.says(f"{DIALOG} .affected-list", "mail")

@@ -131,8 +131,8 @@ def rollback(name: str, number: int | None, dry_run: bool, yes: bool) -> None:
 def move(name: str, new_name: str) -> None:
     """Give a job another name or namespace.
 
-    The job keeps its runs and its revisions, and no slot is lost or run twice. If a file has the job, change the name
-    there too.
+    The job keeps its runs, revisions, problems and flows, and no slot is lost or run twice. If a file has the job,
+    change the name there too.
     """
     options = options_of()
     namespace, _, last = new_name.rpartition("/")

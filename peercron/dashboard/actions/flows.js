@@ -43,7 +43,7 @@ export async function retryFlow(id, from = "") {
       const keep = kept.length
         ? ` The other ${kept.length === 1 ? "one keeps its result" : `${kept.length} keep their results`}.`
         : "";
-      // A job that has joined the chain since, or has been moved, runs too.
+      // A job that has joined the chain since runs too.
       const steps = again.map((job) => flow.steps.find((step) => step.job === job) ?? { job, state: "new" });
       const usual = await usualLength(path, again);
       const warning = warningOf(flow, again, from);

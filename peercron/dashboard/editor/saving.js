@@ -57,7 +57,7 @@ async function store({ base, toml, definition }, key) {
   const [from, to] = [short(base.job.key), short(key)];
   const answer = await ask({
     title: "Move or copy?",
-    text: `A move renames ${from} to ${to}, with its runs and revisions. After a copy, both jobs are scheduled.`,
+    text: `A move renames ${from} to ${to}, and keeps its runs, problems and flows. After a copy, both jobs are scheduled.`,
     content: field(
       "Save it as",
       select(

@@ -62,14 +62,18 @@ def _problem(state: ClusterState, found: Unfinished) -> Problem:
     is_retried = row.flow in state.flows and (step is None or not step.ended_ms)
     is_live = is_retried or any(run.slot_ms == row.slot_ms for run in live_runs(state, row.job_uid))
     is_stopped = found.cause is Cause.STOPPED
-    if is_merged(state, row.job_key, row.reason) or (found.recovered and found.by_hand and not is_stopped):
+    # The params and results of a flow go with its first job, so no request could give them to the step.
+    is_orphan = "/" in row.flow and row.flow.partition("/")[0] not in state.jobs
+    is_repaired = found.recovered and found.by_hand and not is_stopped
+    if is_orphan or is_repaired or is_merged(state, row.job_key, row.reason):
         standing = Standing.OVER
     elif is_stopped or (is_live and found.slots == 1):
         standing = Standing.EXPECTED
     else:
         standing = Standing.RECOVERED if found.recovered and not has_schedule(state, row.job_key) else Standing.OPEN
     kind, reason = STOPPED if is_stopped else ProblemKind.UNFINISHED.value, f"{row.outcome}: {words(row.reason)}"
-    notes = (RUNS_AGAIN,) if is_live else (LATER_SUCCESS,) if found.recovered else ()
+    notes: tuple[str, ...] = (RUNS_AGAIN,) if is_live else (LATER_SUCCESS,) if found.recovered else ()
+    notes += ("the first job of its flow has been deleted",) * is_orphan
     return Problem(
         kind, row.job_key, row.slot_ms, row.ended_ms, reason, standing, found.slots, row.run_id, notes, row=row
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -15,11 +16,14 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
+from peercron.core.queries.history_rows import row_of_entry
 from peercron.core.queries.packed_flows import flows_of
+from peercron.core.queries.runs import last_entry
+from peercron.core.queries.unfinished_flows import Cause
 from peercron.views.flows import flow_view
 from peercron.views.problems.advice import advice_for
 from peercron.views.problems.repairs import RetryFlow, RetryRun
-from tests.core.builders import SECOND, cluster, definition, done, finished, internal_error, place
+from tests.core.builders import SECOND, cluster, definition, done, finished, internal_error, job, place
 from tests.core.invariants import violations
 from tests.views.listed_problems import end_attempts, listed
 
@@ -30,8 +34,21 @@ def step(name: str, *after: str) -> Definition:
     return definition(name, trigger=ManualTrigger(), after=after, owner="file", overlap=Overlap.QUEUE_ALL)
 
 
+def test_a_step_that_was_skipped_in_the_flow_of_a_deleted_job_is_not_retried_without_its_params() -> None:
+    state = cluster("a")
+    done(state, ApplyJobs((step("a"), step("b", "default/a"))))
+    flow_id = done(state, runs.RunJob("default/a", (("day", "monday"),))).value
+    end_attempts(state, lambda run: True)
+    done(state, ApplyJobs((step("c"), step("b", "default/c")), "file"))
+    uid = job(state, "b").uid
+    row = row_of_entry(state, uid, "default/b", last_entry(state, uid), flow_id)
+    skipped = SimpleNamespace(newest=row, cause=Cause.UPSTREAM, slots=1, by_hand=True, recovered=False)
+    (problem,) = listed(state, unfinished=[skipped])
+    assert (problem.is_open, advice_for(state, problem, 0).repair) == (False, None)
+
+
 def some_edit(dice: Random, state: ClusterState) -> Command:
-    jobs = [job.definition for job in state.jobs.values()]
+    jobs = [each.definition for each in state.jobs.values()]
     chosen, name = dice.choice(jobs), dice.choice(NAMES)
     upstream = [dice.choice(jobs).key] * (dice.random() < 0.8)
     instead = dice.choice(([f"default/{name}"], list(chosen.after), []))
@@ -57,12 +74,12 @@ def some_command(dice: Random, state: ClusterState) -> Command:
         return some_edit(dice, state)
     if running and dice.random() < 0.8:
         return finished(dice.choice(running), dice.choice((*[AttemptState.SUCCEEDED] * 2, AttemptState.FAILED)))
-    firsts = [job.key for job in state.jobs.values() if not job.definition.after]
+    firsts = [each.key for each in state.jobs.values() if not each.definition.after]
     return runs.RunJob(dice.choice(firsts), (("day", str(state.now_ms + SECOND)),))
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(40), *(pytest.param(n, marks=pytest.mark.exhaustive) for n in range(40, 1_500))]
+    "seed", [*range(40), *(pytest.param(n, marks=pytest.mark.exhaustive) for n in range(40, 2_000))]
 )
 def test_the_repairs_end_all_problems_after_any_edits(seed: int) -> None:
     dice, state = Random(seed), cluster("a", "b")
