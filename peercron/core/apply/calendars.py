@@ -1,4 +1,4 @@
-"""Calendars: named sets of days that jobs include or exclude."""
+"""Calendars, which are named sets of days, and what an edit of a calendar or of a job does to the job's slots."""
 
 from __future__ import annotations
 
@@ -9,13 +9,23 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
 from peercron.core.limits import CALENDAR_RULES_MAX, CALENDARS_MAX
-from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.jobs import Cursor, Definition, Job
+from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import refusal_of_existence
-from peercron.core.queries.runs import runs_of
+from peercron.core.queries.runs import newest_slot_ms, runs_of
 from peercron.core.reasons import coded
-from peercron.core.schedule.calendars import flaw_of_rule
+from peercron.core.schedule.calendars import flaw_of_rule, has_moves
+from peercron.core.schedule.edits import (
+    EDITS_LEVEL,
+    Calendars,
+    cursor_after_edit,
+    former_calendars,
+    start_of_schedule_ms,
+    with_former_calendars,
+)
+from peercron.core.schedule.slots import without_dates
 from peercron.core.struct_rows import replace
 
 
@@ -35,42 +45,72 @@ def set_calendar(state: ClusterState, command: SetCalendar) -> Verdict:
     if command.name not in state.calendars and len(state.calendars) >= CALENDARS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_calendars", CALENDARS_MAX)
     if state.calendars.get(command.name, command.rules) != command.rules:
-        _plan_moved_slots_again(state, command.name)
+        _follow_edit_of_calendar(state, command.name, state.calendars | {command.name: command.rules})
     state.calendars[command.name] = command.rules
     state.record_event("calendar", "set", command.name, rules=len(command.rules))
     return Done(state.index, command.name)
 
 
-def _plan_moved_slots_again(state: ClusterState, name: str) -> None:
-    """Forget the next slot of the jobs whose slots this calendar moves. Their cursors stay, so no slot is lost."""
-    for job in state.jobs.values():
-        definition = job.definition
-        if definition.move is not None and (name in definition.include or name in definition.exclude):
-            state.cursors[job.uid] = replace(state.cursors[job.uid], next_ms=None, calendars_index=state.index)
+def jobs_of_calendar(state: ClusterState, name: str) -> list[Job]:
+    """Return the jobs that include or exclude this calendar."""
+    return [job for job in state.jobs.values() if name in job.definition.include or name in job.definition.exclude]
+
+
+def _follow_edit_of_calendar(state: ClusterState, name: str, calendars: Calendars) -> None:
+    """Let the leader plan the jobs of this calendar again. Their cursors stay, so no slot is lost."""
+    for job in jobs_of_calendar(state, name):
+        edited, cursor = after_edit(state, job, job.definition, calendars, state.now_ms)
+        if edited is not job or has_moves(job):
+            next_ms = None if has_moves(edited) else cursor.next_ms
+            state.jobs[job.uid] = edited
+            state.cursors[job.uid] = replace(cursor, next_ms=next_ms, calendars_index=state.index)
             state.touch(job.uid)
 
 
-def follow_edit_of_moves(state: ClusterState, job: Job, before: Definition) -> None:
-    """Update the cursor of an edited job whose calendars move slots, or did so.
+def after_edit(
+    state: ClusterState, job: Job, definition: Definition, calendars: Calendars, now_ms: int
+) -> tuple[Job, Cursor]:
+    """Return a job and its cursor as they are with this definition and these calendars. This changes nothing."""
+    before, cursor = job.definition, state.cursors[job.uid]
+    edited = job if definition is before else replace(job, definition=definition)
+    if state.level < EDITS_LEVEL or isinstance(definition.task, ApplicationTask):
+        return edited, _cursor_without_backlogs(state, edited, before, now_ms)
+    cursor = cursor_after_edit(cursor, before, definition, now_ms)
+    if former := former_calendars((before, state.calendars), (definition, calendars), now_ms):
+        edited = with_former_calendars(edited, former, cursor, newest_slot_ms(state, job.uid))
+    if has_moves(edited) and _calendar_keys(before) != _calendar_keys(definition):
+        cursor = replace(cursor, next_ms=None, calendars_index=state.index)
+    return edited, cursor
 
-    As with a new schedule, the slots count from now on. But a slot that has had its turn gets no second one.
-    """
+
+def first_cursor_ms(definition: Definition, now_ms: int) -> int:
+    """Return where the cursor of a new trigger begins. The scheduler of an application decides about past instants."""
+    return 0 if isinstance(definition.task, ApplicationTask) else start_of_schedule_ms(definition, now_ms)
+
+
+def _calendar_keys(definition: Definition) -> tuple[object, ...]:
+    return definition.include, definition.exclude, definition.move
+
+
+def _cursor_without_backlogs(state: ClusterState, job: Job, before: Definition, now_ms: int) -> Cursor:
+    """Return the cursor after an edit below EDITS_LEVEL: the slots count from now on, and none gets a second turn."""
     now, cursor = job.definition, state.cursors[job.uid]
-    is_same = (now.trigger, now.include, now.exclude, now.move) == (
-        before.trigger,
-        before.include,
-        before.exclude,
-        before.move,
-    )
+    if now.trigger != before.trigger:
+        # The cursor never goes back. Otherwise a slot before it could be decided a second time.
+        after_ms = max(cursor.after_ms, first_cursor_ms(now, now_ms))
+        if without_dates(now.trigger) != without_dates(before.trigger):
+            cursor = replace(cursor, last_slot_ms=0, last_origin_ms=0)
+        cursor = replace(cursor, after_ms=after_ms, next_ms=None, gap_walked=0, gap_fired=0)
+    is_same = now.trigger == before.trigger and _calendar_keys(now) == _calendar_keys(before)
     if is_same or (now.move is None and before.move is None):
-        return
-    if not isinstance(now.trigger, AtTrigger) and not 0 <= (cursor.next_ms or -1) <= state.now_ms:
-        cursor = replace(cursor, after_ms=max(cursor.after_ms, state.now_ms))
+        return cursor
+    if not isinstance(now.trigger, AtTrigger) and not 0 <= (cursor.next_ms or -1) <= now_ms:
+        cursor = replace(cursor, after_ms=max(cursor.after_ms, now_ms))
     if before.move is None:
         slots = [run.slot_ms for run in runs_of(state, job.uid) if not run.manual]
         last_ms = max([*slots, cursor.last_slot_ms])
         cursor = replace(cursor, last_slot_ms=last_ms, last_origin_ms=max(last_ms, cursor.last_origin_ms))
-    state.cursors[job.uid] = replace(cursor, next_ms=None)
+    return replace(cursor, next_ms=None)
 
 
 @applies(DeleteCalendar)
@@ -79,10 +119,8 @@ def delete_calendar(state: ClusterState, command: DeleteCalendar) -> Verdict:
     name = command.name
     if name not in state.calendars:
         return refuse(state.index, Refusal.NOT_FOUND, "no_calendar", name)
-    rows = (job.definition for job in state.jobs.values())
-    user = next((row.key for row in rows if name in row.include or name in row.exclude), None)
-    if user is not None:
-        return refuse(state.index, Refusal.CONFLICT, "calendar_in_use", user, name)
+    if users := jobs_of_calendar(state, name):
+        return refuse(state.index, Refusal.CONFLICT, "calendar_in_use", users[0].key, name)
     del state.calendars[name]
     state.record_event("calendar", "deleted", name)
     return Done(state.index, name)

@@ -5,6 +5,7 @@ If very many slots are due, the older ones share one entry.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import pairwise
 
 from peercron.core.apply import ledger
@@ -22,7 +23,11 @@ from peercron.core.model.triggers import AtTrigger
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.misfire_and_overlap import Gap, misses, window_ms
 from peercron.core.queries.pauses import paused_until_ms
-from peercron.core.reasons import coded
+from peercron.core.queries.runs import entries_of
+from peercron.core.reasons import code_of, coded
+from peercron.core.schedule.edits import EDITS_LEVEL
+from peercron.core.schedule.moved_slots import CANNOT_MOVE
+from peercron.core.struct_rows import replace as replace_row
 
 NO_LEADER = coded("no_leader")
 #: If very many slots are due at once, the older ones share one ledger entry. If they fell into a pause, the entry
@@ -43,7 +48,7 @@ def fire_slots(state: ClusterState, command: Fire) -> Verdict:
     if job is None:
         return _stale(state, coded("plan_job_deleted"))
     cursor = state.cursors[job.uid]
-    if is_leaderless(job.definition):
+    if is_leaderless(job.definition) and command.backlog is None:
         return _stale(state, coded("plan_fired_by_nodes", job.key))
     if is_application_job(job):
         return _stale(state, coded("runs_in_application", job.key))
@@ -54,7 +59,7 @@ def fire_slots(state: ClusterState, command: Fire) -> Verdict:
     flaw = _flaw(command)
     if flaw:
         return Refused(state.index, Refusal.INVALID, flaw)
-    fired = _decide_slots(state, job, cursor, command)
+    fired = _decide_slots(state, job, cursor, _undecided(state, job, command) if command.backlog else command)
     state.touch(job.uid)
     return Done(state.index, fired)
 
@@ -64,8 +69,19 @@ def _is_current(command: Fire, job: Job, cursor: Cursor) -> bool:
 
     All other plans are refused, so two competing planners do no harm.
     """
+    if command.backlog is not None and (command.backlog,) != cursor.backlogs[:1]:
+        return False
     planned_from = (command.revision, command.after_ms, command.calendars_index)
-    return planned_from == (job.revision, cursor.after_ms, cursor.calendars_index)
+    return planned_from == (job.revision, (command.backlog or cursor).after_ms, cursor.calendars_index)
+
+
+def _undecided(state: ClusterState, job: Job, command: Fire) -> Fire:
+    """Return the plan of a backlog without the slots that have a run or an entry. A new `at` may name such a slot."""
+    if not command.slots:
+        return command
+    known = {entry.run_id for entry in entries_of(state, job.uid)}.union(state.live_runs.get(job.uid, ()))
+    slots = [slot_ms for slot_ms in command.slots if ledger.run_id_of_slot(job.uid, slot_ms) not in known]
+    return replace(command, slots=tuple(slots))
 
 
 def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) -> int:
@@ -78,19 +94,23 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
     _decide_unlisted_slots(state, job, command, own_ends_ms, pause_ends_ms)
     out = dict(command.left_out)
     due = tuple(slot for slot in command.slots if slot > pause_ends_ms and slot not in out)
-    if due and (why := _already_past(state, job, due[0])):
+    is_of_trigger = command.backlog is None or command.backlog.trigger == job.definition.trigger
+    if due and is_of_trigger and (why := _already_past(state, job, due[0])):
         # The cluster has missed nothing. So nobody gets an alert, and no flow begins.
         run_id = ledger.run_id_of_slot(job.uid, due[0])
         ledger.record_slot(state, job.uid, run_id, due[0], RunState.SKIPPED, why, flow=None)
         due = due[1:]
     gap = Gap(cursor.gap_walked, cursor.gap_fired, command.later)
     missed = misses(due, gap=gap, misfire=job.definition.misfire, period_ms=command.period_ms, now_ms=state.now_ms)
+    if is_leaderless(job.definition):  # the backlog is from before an edit, and only the nodes can start runs now
+        missed = (coded("due_at_edit"),) * len(due)
     for slot_ms in command.slots:
         if slot_ms <= pause_ends_ms:
             paused = ledger.PAUSED if slot_ms <= own_ends_ms else ledger.CLUSTER_PAUSED
             _record(state, job, slot_ms, RunState.SKIPPED, paused)
         elif slot_ms in out:
-            _record(state, job, slot_ms, RunState.SKIPPED, out[slot_ms])
+            is_lost = state.level >= EDITS_LEVEL and code_of(out[slot_ms]) == CANNOT_MOVE
+            _record(state, job, slot_ms, RunState.MISSED if is_lost else RunState.SKIPPED, out[slot_ms])
     for slot_ms, why in zip(due, missed, strict=True):
         if why:
             _record(state, job, slot_ms, *_outcome_without_run(command, slot_ms, why))
@@ -118,16 +138,21 @@ def _moved(cursor: Cursor, command: Fire, *, walked: int, fired: int) -> Cursor:
     If too many slots are due for one Fire command, the leader proposes several commands. Between these commands, the
     cursor also stores how many slots the misfire policy has decided so far, and how many of them it allowed to run.
     """
+    walked, fired = (cursor.gap_walked + walked, cursor.gap_fired + fired) if command.later else (0, 0)
+    if (backlog := command.backlog) is not None:
+        rest = (replace(backlog, after_ms=command.through_ms),) if 0 <= command.next_ms <= backlog.through_ms else ()
+        return replace_row(cursor, gap_walked=walked, gap_fired=fired, backlogs=(*rest, *cursor.backlogs[1:]))
     included = command.included_slots if command.last_origin_ms else ()
     return Cursor(
         after_ms=command.through_ms,
         next_ms=command.next_ms,
         paused_through_ms=cursor.paused_through_ms,
-        gap_walked=cursor.gap_walked + walked if command.later else 0,
-        gap_fired=cursor.gap_fired + fired if command.later else 0,
+        gap_walked=walked,
+        gap_fired=fired,
         calendars_index=cursor.calendars_index,
         last_slot_ms=included[-1] if included else cursor.last_slot_ms,
         last_origin_ms=max(command.last_origin_ms, cursor.last_origin_ms),
+        backlogs=cursor.backlogs,
     )
 
 
@@ -181,6 +206,8 @@ def _flaw(command: Fire) -> str:
     if any(slot not in command.slots or not why for slot, why in command.left_out):
         return coded("plan_left_out")
     if command.through_ms < (command.slots[-1] if command.slots else command.after_ms):
+        return coded("plan_through")
+    if command.backlog is not None and command.through_ms > command.backlog.through_ms:
         return coded("plan_through")
     if command.next_ms != -1 and command.next_ms <= command.through_ms:
         return coded("plan_next")

@@ -9,7 +9,7 @@ from peercron.core.apply import ledger, placement_history, revisions
 from peercron.core.apply.alerts.edited_jobs import follow_former_steps, forget_alerts, move_alerts
 from peercron.core.apply.alerts.pings import forget_pings
 from peercron.core.apply.application_jobs.changes import note_change, note_deletion
-from peercron.core.apply.calendars import follow_edit_of_moves, unknown_calendar
+from peercron.core.apply.calendars import after_edit, first_cursor_ms, unknown_calendar
 from peercron.core.apply.cluster_pause import end_of_pause_ms
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.dependency_index import flaw_of_dependencies, follow_upstreams, unfollow_upstreams
@@ -36,23 +36,20 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.jobs import ApplyJobs, DeleteJob, MoveJob, PauseJob, PutJob, ResumeJob, RollBackJob
 from peercron.core.commands.runs import RunJob
-from peercron.core.limits import JOBS_MAX, JOBS_PER_APPLY_MAX, JOBS_PER_FILE_MAX, MOVE_DAYS_MAX, REASON_LENGTH_MAX
+from peercron.core.limits import JOBS_MAX, JOBS_PER_APPLY_MAX, JOBS_PER_FILE_MAX, REASON_LENGTH_MAX
 from peercron.core.model import params
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import JobMove
 from peercron.core.model.jobs import Cursor, Definition, Job
-from peercron.core.model.policies import Move
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask
-from peercron.core.model.triggers import AtTrigger
 from peercron.core.preconditions import PRECONDITIONS_LEVEL, is_expected
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import coded
-from peercron.core.schedule.slots import without_dates
 from peercron.core.struct_rows import replace
 from peercron.core.validation.jobs import flaw
 
@@ -352,7 +349,7 @@ def _create(state: ClusterState, definition: Definition, uid: str, *, is_applied
     if state.job_order is not None:
         state.job_order.append(uid)
     follow_upstreams(state, job, None)
-    state.cursors[uid] = Cursor(_start_ms(definition, state.now_ms))
+    state.cursors[uid] = Cursor(first_cursor_ms(definition, state.now_ms))
     arrange(state, job)
     index_triggers(state, job, None)
     note_change(state, job)
@@ -364,17 +361,10 @@ def _create(state: ClusterState, definition: Definition, uid: str, *, is_applied
 def _edit(
     state: ClusterState, present: Job, definition: Definition, *, is_applied: bool = False, restored: int = 0
 ) -> Job:
-    job = replace(present, definition=definition, revision=state.index, updated_ms=state.now_ms)
+    job, state.cursors[present.uid] = after_edit(state, present, definition, state.calendars, state.now_ms)
+    job = replace(job, revision=state.index, updated_ms=state.now_ms)
     job = revisions.as_next_revision(state, present, job, is_applied=is_applied, restored=restored)
     state.jobs[job.uid] = job
-    if definition.trigger != present.definition.trigger:
-        cursor = state.cursors[job.uid]
-        # The cursor never goes back. Otherwise a slot before it could be decided a second time.
-        after_ms = max(cursor.after_ms, _start_ms(definition, state.now_ms))
-        if without_dates(definition.trigger) != without_dates(present.definition.trigger):
-            cursor = replace(cursor, last_slot_ms=0, last_origin_ms=0)
-        state.cursors[job.uid] = replace(cursor, after_ms=after_ms, next_ms=None, gap_walked=0, gap_fired=0)
-    follow_edit_of_moves(state, job, present.definition)
     follow_upstreams(state, job, present.definition)
     revisions.follow_default_params(state, job, present.definition)
     if definition.pool != present.definition.pool:
@@ -405,18 +395,6 @@ def _flaw_of_change(present: Job | None, definition: Definition) -> str:
     if present is None or not is_leaderless(present.definition) or is_leaderless(definition):
         return ""
     return coded("slices_without_way_back")
-
-
-def _start_ms(definition: Definition, now_ms: int) -> int:
-    """Return where the cursor of a new trigger begins. This is now, except for an `AtTrigger` whose slot has passed.
-
-    For such a trigger, the cursor begins just before the slot. The misfire policy then decides whether the slot still
-    gets a run.
-    """
-    if isinstance(definition.task, ApplicationTask):
-        return 0  # its scheduler decides whether a past instant still runs
-    trigger, earlier_ms = definition.trigger, MOVE_DAYS_MAX * 86_400_000 * (definition.move is Move.PREVIOUS)
-    return min(now_ms, trigger.at_ms - 1 - earlier_ms) if isinstance(trigger, AtTrigger) else now_ms
 
 
 def _delete(state: ClusterState, job: Job) -> None:

@@ -20,7 +20,8 @@ from peercron.core.commands.jobs import Fire
 from peercron.core.limits import GAP_SLOTS_MAX, SLOTS_PER_FIRE_MAX
 from peercron.core.model.jobs import Cursor, Job
 from peercron.core.schedule.calendars import Rules, schedule_of
-from peercron.core.schedule.slots import Schedule, latest_slots, next_slot, without_dates
+from peercron.core.schedule.slots import Schedule, ScheduleError, latest_slots, next_slot, without_dates
+from peercron.core.struct_rows import replace as replace_row
 
 NO_CALENDARS: Final[Mapping[str, Rules]] = MappingProxyType({})
 
@@ -34,9 +35,7 @@ def next_fire(
         ScheduleError: this machine cannot read the trigger.
     """
     schedule = schedule_of(job, calendars)
-    unchanged = Fire(
-        job.uid, job.revision, cursor.after_ms, (), cursor.after_ms, -1, calendars_index=cursor.calendars_index
-    )
+    unchanged = _without_slots(job, cursor)
     first = next_slot(schedule, cursor.after_ms, job.uid)
     if first is None or first > now_ms:
         return replace(unchanged, next_ms=_or_never(first))
@@ -49,6 +48,24 @@ def next_fire(
         period_ms = following - first if following is not None else 0
         fire = replace(unchanged, slots=(first,), through_ms=first, next_ms=_or_never(second), period_ms=period_ms)
     return replace(fire, leaderless_through_ms=leading_since_ms) if first <= leading_since_ms else fire
+
+
+def backlog_fire(
+    job: Job, cursor: Cursor, *, leading_since_ms: int, calendars: Mapping[str, Rules]
+) -> tuple[Job, Fire]:
+    """Return the job with the trigger of its first backlog, and the next Fire command of this backlog."""
+    backlog = cursor.backlogs[0]
+    then = replace_row(job, definition=replace(job.definition, trigger=backlog.trigger))
+    start = replace_row(cursor, after_ms=backlog.after_ms)
+    try:
+        fire = next_fire(then, start, now_ms=backlog.through_ms, leading_since_ms=leading_since_ms, calendars=calendars)
+    except ScheduleError:  # the old trigger has no slots here, and must not hold up the one that replaces it
+        fire = _without_slots(job, start)
+    return then, replace(fire, backlog=backlog)
+
+
+def _without_slots(job: Job, cursor: Cursor) -> Fire:
+    return Fire(job.uid, job.revision, cursor.after_ms, (), cursor.after_ms, -1, calendars_index=cursor.calendars_index)
 
 
 def _gap_step(job: Job, schedule: Schedule, unchanged: Fire, now_ms: int) -> Fire:
@@ -72,6 +89,9 @@ def _or_never(slot_ms: int | None) -> int:
 
 def is_pending(fire: Fire, job: Job, cursor: Cursor) -> bool:
     """Return whether `fire` was planned for the job's current revision and cursor, and is not applied yet."""
+    if fire.backlog is not None:
+        is_current = (fire.revision, fire.calendars_index) == (job.revision, cursor.calendars_index)
+        return is_current and (fire.backlog,) == cursor.backlogs[:1]
     planned_from = (fire.revision, fire.after_ms) == (job.revision, cursor.after_ms)
     return (
         planned_from

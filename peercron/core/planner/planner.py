@@ -42,7 +42,7 @@ from peercron.core.placement.shard_actions import (
 )
 from peercron.core.planner.blocked_shards import BlockedShards
 from peercron.core.planner.constants import AT_ONCE, REST_MS
-from peercron.core.planner.cursors import is_pending, next_fire
+from peercron.core.planner.cursors import backlog_fire, is_pending, next_fire
 from peercron.core.planner.joins import JoinPlanner
 from peercron.core.planner.lock_grants import LockPlanner
 from peercron.core.planner.node_capacity_queues import free_places, runs_with_room
@@ -54,6 +54,7 @@ from peercron.core.planner.workers import WorkerPlanner
 from peercron.core.queries.capacity import awaited_members, job_full, node_full, pool_full
 from peercron.core.queries.locks import blocks_free_lock, finds_lock_queue_full, lock_taken, waiter_id_of
 from peercron.core.reasons import code_of, stored, words
+from peercron.core.schedule.edits import EDITS_LEVEL
 from peercron.core.schedule.moved_slots import last_origin_ms, skipped_slots
 from peercron.core.schedule.slots import ScheduleError
 from peercron.core.timer_queue import TimerQueue
@@ -247,10 +248,12 @@ class Planner:
         self._due.drop(uid)
         self._uncomputed.drop(uid)
         self.problems.pop(uid, None)
+        if cursor is not None and cursor.backlogs:
+            self._uncomputed.put(uid, AT_ONCE)
         if job is not None and is_leaderless(job.definition):
             self._slices.examine(uid)
             return
-        if cursor is None or cursor.next_ms == -1 or uid in self._state.application_jobs:
+        if cursor is None or cursor.backlogs or cursor.next_ms == -1 or uid in self._state.application_jobs:
             return
         if cursor.next_ms is None:
             self._uncomputed.put(uid, AT_ONCE)
@@ -298,11 +301,14 @@ class Planner:
         is_moved = cursor.calendars_index > self._first_index and self._state.level >= PAST_SLOTS_LEVEL
         since_ms = 0 if is_moved else self._leading_since_ms
         try:
-            fire = next_fire(job, cursor, now_ms=self._now_ms, leading_since_ms=since_ms, calendars=calendars)
+            if cursor.backlogs:
+                job, fire = backlog_fire(job, cursor, leading_since_ms=since_ms, calendars=calendars)
+            else:
+                fire = next_fire(job, cursor, now_ms=self._now_ms, leading_since_ms=since_ms, calendars=calendars)
             if out := skipped_slots(job, cursor, calendars, fire.slots):
                 reasons = [(slot_ms, stored(self._state.level, reason)) for slot_ms, reason in out]
                 fire = replace(fire, left_out=tuple(reasons))
-            if job.definition.move is not None:
+            if job.definition.move is not None and self._state.level < EDITS_LEVEL:
                 fire = replace(fire, last_origin_ms=last_origin_ms(job, calendars, fire.included_slots))
         except ScheduleError as error:
             reason = str(error)  # for example, the time zone data of this machine is too old

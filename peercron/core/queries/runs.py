@@ -12,6 +12,9 @@ from peercron.core.limits import RECENT_RUNS_KEPT
 from peercron.core.model.runs import Attempt, LedgerEntry, Run, RunState, Shard
 from peercron.core.queries.packed_runs import decided_ms_of, packed_rows_of, unpack_entry, unpack_run
 
+#: The ledger is in the order in which runs end. The newest slot is among this many entries of scheduled slots.
+_ENTRIES_OUT_OF_ORDER = 8
+
 
 def find_run(state: ClusterState, run_id: str) -> Run | None:
     """Return a live run, or an ended run that is still kept in full. Return None if it is unknown or was dropped."""
@@ -86,6 +89,18 @@ def runs_of(state: ClusterState, job_uid: str) -> Iterator[Run]:
 def entries_of(state: ClusterState, job_uid: str) -> Iterator[LedgerEntry]:
     """Yield the ledger entries of a job, oldest first."""
     return (unpack_entry(job_uid, packed) for packed in state.ledger.get(job_uid, ()))
+
+
+def newest_slot_ms(state: ClusterState, job_uid: str) -> int:
+    """Return the newest slot of the job's schedule that has a run or a ledger entry, or 0 if there is none."""
+    rows: list[Run | LedgerEntry] = [*live_runs(state, job_uid)]
+    scheduled = 0
+    for packed in reversed(state.ledger.get(job_uid, ())):
+        rows.append(entry := unpack_entry(job_uid, packed))
+        scheduled += not entry.manual
+        if scheduled == _ENTRIES_OUT_OF_ORDER:
+            break
+    return max((row.slot_ms for row in rows), default=0)
 
 
 def last_ended_run(state: ClusterState, job_uid: str) -> Run | None:

@@ -24,10 +24,11 @@ from functools import lru_cache
 from peercron.core.limits import CALENDARS_MAX, CALENDARS_PER_JOB_MAX, INSTANT_MS_MAX
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.policies import Mode, Move
-from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, Trigger
+from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, Trigger, dates_of, timezone_of
 from peercron.core.portable_text import PORTABLE_LEVEL, quoted
 from peercron.core.reasons import coded
-from peercron.core.schedule.moves import Moves
+from peercron.core.schedule.moves import Moves, step_of
+from peercron.core.schedule.pins import NO_PINS, pins_of
 from peercron.core.schedule.slots import Moved, Schedule, depends_on_uid, next_slot
 from peercron.core.schedule.zones import zone_named
 
@@ -136,7 +137,7 @@ def last_included_day(definition: Definition, calendars: Mapping[str, Rules]) ->
 
 
 def day_of(trigger: Trigger, at_ms: int) -> date:
-    """Return the day of an instant in the time zone of the schedule. Triggers without a time zone use UTC."""
+    """Return the day of an instant in the time zone of the schedule."""
     return datetime.fromtimestamp(at_ms // 1_000, UTC).astimezone(zone_of(trigger)).date()
 
 
@@ -148,10 +149,34 @@ def end_of_day_ms(trigger: Trigger, at_ms: int) -> int:
 
 def schedule_of(job: Job, calendars: Mapping[str, Rules]) -> Schedule:
     """Return the source of the job's slots. Use it instead of the trigger, which knows nothing of moved slots."""
-    definition = job.definition
-    if definition.move is None:
-        return definition.trigger
-    return Moved(definition.trigger, _moves(*_rules_of(definition, calendars), definition.move))
+    definition, trigger = job.definition, job.definition.trigger
+    if not has_moves(job):
+        return trigger
+    moves, zone = _moves(*_rules_of(definition, calendars), definition.move), zone_named(timezone_of(trigger))
+    pins = pins_of(job.former_calendars, moves, zone, dates_of(trigger)) if job.former_calendars and zone else NO_PINS
+    return Moved(trigger, moves, pins) if moves.step or pins is not NO_PINS else trigger
+
+
+def has_moves(job: Job) -> bool:
+    """Return whether the job's calendars move slots, or did so before an edit."""
+    return job.definition.move is not None or any(each.move is not None for each in job.former_calendars)
+
+
+def included_bits(definition: Definition, calendars: Mapping[str, Rules], days: range) -> int:
+    """Return one bit for each of these days since 1970, the lowest first: whether the job's calendars include it."""
+    include, exclude = _rules_of(definition, calendars)
+    bits = 0 if include else (1 << len(days)) - 1
+    for rules in include:
+        bits |= _bits(rules, days)
+    for rules in exclude:
+        bits &= ~_bits(rules, days)
+    return bits
+
+
+@lru_cache(maxsize=2 * CALENDARS_MAX)
+def _bits(rules: Rules, days: range) -> int:
+    held, last = _days_of(rules), _LAST_SEARCHED_DAY.toordinal()
+    return sum(1 << n for n, day in enumerate(days) if date.fromordinal(min(EPOCH_DAY + day, last)) in held)
 
 
 def _rules_of(definition: Definition, calendars: Mapping[str, Rules]) -> tuple[tuple[Rules, ...], tuple[Rules, ...]]:
@@ -164,14 +189,14 @@ def _rules_of(definition: Definition, calendars: Mapping[str, Rules]) -> tuple[t
 @lru_cache(
     maxsize=SEARCHES_KEPT
 )  # jobs with the same calendars share one object, and so the caches that it is a key of
-def _moves(include: tuple[Rules, ...], exclude: tuple[Rules, ...], move: Move) -> Moves:
+def _moves(include: tuple[Rules, ...], exclude: tuple[Rules, ...], move: Move | None) -> Moves:
     included, excluded = [_days_of(rules) for rules in include], [_days_of(rules) for rules in exclude]
 
     def is_included(day: int) -> bool:
         has_date = 0 < EPOCH_DAY + day < _LAST_SEARCHED_DAY.toordinal()
         return not has_date or _is_included(date.fromordinal(EPOCH_DAY + day), included, excluded)
 
-    return Moves(is_included, 1 if move is Move.NEXT else -1)
+    return Moves(is_included, step_of(move))
 
 
 def _is_included(day: date, included: Sequence[_Days], excluded: Sequence[_Days]) -> bool:
@@ -233,7 +258,7 @@ def _first_included_day(day: date, included: Sequence[_Days], excluded: Sequence
 def left_out(job: Job, calendars: Mapping[str, tuple[str, ...]], slots: Sequence[int]) -> tuple[tuple[int, str], ...]:
     """Return the slots that are skipped because of the job's calendars, each with the reason.
 
-    The time zone of the schedule decides on which day a slot is. Triggers without a time zone use UTC.
+    The time zone of the schedule decides on which day a slot is.
     """
     include, exclude = job.definition.include, job.definition.exclude
     if not include and not exclude:
@@ -251,7 +276,7 @@ def left_out(job: Job, calendars: Mapping[str, tuple[str, ...]], slots: Sequence
 
 def zone_of(trigger: Trigger) -> tzinfo:
     """Return the time zone that decides on which day a slot is."""
-    return (zone_named(trigger.timezone) if isinstance(trigger, CronTrigger) else None) or UTC
+    return zone_named(timezone_of(trigger)) or UTC
 
 
 @lru_cache(maxsize=2 * CALENDARS_MAX)

@@ -1,13 +1,15 @@
-"""Where a moved slot comes from, and the rule that no slot runs twice.
+"""Where a moved slot comes from, and why a slot is left out.
 
-The origin of a slot is its instant before the move. After an edit of a calendar, an origin that has had its turn can
-get a new slot on a later day. So the cursor remembers the newest origin, and such a slot is skipped.
+The origin of a slot is its instant before the move. `pins` keeps a slot in place once it has had its turn. Below
+`edits.EDITS_LEVEL`, an edit can give it a second instant instead. The cursor then remembers the newest origin, and that
+second slot is skipped.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
+from typing import Final
 
 from peercron.core.limits import MOVE_DAYS_MAX
 from peercron.core.model.jobs import Cursor, Job
@@ -23,8 +25,13 @@ from peercron.core.schedule.calendars import (
     schedule_of,
     zone_of,
 )
-from peercron.core.schedule.moves import origin_days, target_day
-from peercron.core.schedule.slots import DAY_MS, Moved, is_slot_of_day
+from peercron.core.schedule.moves import DAY_MS, origin_days, target_day
+from peercron.core.schedule.pins import Pin
+from peercron.core.schedule.slots import Moved, is_slot_of_day, known_zone
+from peercron.core.schedule.zoned_instants import wall_at
+
+#: The code of the reason for a slot that an edit has left on an excluded day. Such a slot is missed, not skipped.
+CANNOT_MOVE: Final = "calendar_cannot_move"
 
 
 def origins_of(job: Job, calendars: Mapping[str, Rules], slot_ms: int) -> list[int]:
@@ -36,7 +43,8 @@ def origins_of(job: Job, calendars: Mapping[str, Rules], slot_ms: int) -> list[i
     if not isinstance(schedule, Moved):
         return [slot_ms]
     day = day_of(trigger, slot_ms).toordinal() - EPOCH_DAY
-    days = origin_days(schedule.moves, day)
+    days = [origin for origin in origin_days(schedule.moves, day) if origin not in schedule.pins.by_origin]
+    days = sorted([*days, *[pin.origin for pin in _pins_at(job, schedule.pins.by_target, slot_ms)]])
     found = [origin for origin in days if is_slot_of_day(trigger, job.uid, slot_ms, day=day, origin=origin)]
     return [_days_later(job, slot_ms, origin - day) for origin in found] or [slot_ms]
 
@@ -44,7 +52,27 @@ def origins_of(job: Job, calendars: Mapping[str, Rules], slot_ms: int) -> list[i
 def moved_to(job: Job, calendars: Mapping[str, Rules], origin_ms: int) -> int:
     """Return the instant to which a slot of the job's trigger moves, or this slot if it stays."""
     schedule, day = schedule_of(job, calendars), day_of(job.definition.trigger, origin_ms).toordinal() - EPOCH_DAY
-    return _days_later(job, origin_ms, target_day(schedule.moves, day) - day if isinstance(schedule, Moved) else 0)
+    if not isinstance(schedule, Moved):
+        return origin_ms
+    pins = _pins_at(job, schedule.pins.by_origin, origin_ms)
+    return _days_later(job, origin_ms, (pins[0].target if pins else target_day(schedule.moves, day)) - day)
+
+
+def _pins_at(job: Job, by_day: Mapping[int, list[Pin]], at_ms: int) -> list[Pin]:
+    """Return the pins that the table has for the day and the time of an instant."""
+    if not by_day:
+        return []
+    day, time_ms = divmod(wall_at(known_zone(job.definition.trigger), at_ms), DAY_MS)
+    return [pin for pin in by_day.get(day, ()) if pin.first_ms <= time_ms <= pin.last_ms]
+
+
+def _reason_if_held(job: Job, calendars: Mapping[str, Rules], slot_ms: int) -> str:
+    """Return the reason for a slot on an excluded day if an edit has held it there, and otherwise ""."""
+    schedule, trigger = schedule_of(job, calendars), job.definition.trigger
+    for pin in _pins_at(job, schedule.pins.by_target, slot_ms) if isinstance(schedule, Moved) else ():
+        if pin.is_held and is_slot_of_day(trigger, job.uid, slot_ms, day=pin.target, origin=pin.origin):
+            return coded(CANNOT_MOVE, day_of(trigger, slot_ms).isoformat())
+    return ""
 
 
 def _days_later(job: Job, at_ms: int, days: int) -> int:
@@ -65,6 +93,8 @@ def skipped_slots(
 ) -> tuple[tuple[int, str], ...]:
     """Return the slots that are skipped because of the job's calendars, each with the reason. Raises ScheduleError."""
     excluded = left_out(job, calendars, slots)
+    if job.former_calendars:
+        excluded = tuple([(at_ms, _reason_if_held(job, calendars, at_ms) or why) for at_ms, why in excluded])
     if not cursor.last_origin_ms:
         return excluded
     repeated = [slot_ms for slot_ms in slots if _is_repeated(job, cursor, calendars, slot_ms)]

@@ -13,18 +13,25 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from peercron.core.limits import MOVE_DAYS_MAX
+from peercron.core.model.policies import Move
 from peercron.core.schedule.dst import LocalTimes
 
+DAY_MS = 86_400_000
 #: Maximum number of cached results of `target_day`.
 TARGETS_KEPT = 32_768
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Moves:
-    """The days that the calendars include, and the direction: 1 for the next such day, -1 for the previous one."""
+    """The days that the calendars include, and the direction; see `step_of`."""
 
     is_included: Callable[[int], bool]
     step: int
+
+
+def step_of(move: Move | None) -> int:
+    """Return 1 for the next included day, -1 for the previous one, and 0 if slots stay on their days."""
+    return {Move.NEXT: 1, Move.PREVIOUS: -1, None: 0}[move]
 
 
 @lru_cache(maxsize=TARGETS_KEPT)
@@ -36,6 +43,8 @@ def target_day(moves: Moves, day: int) -> int:
     >>> target_day(Moves(lambda day: day % 7 < 5, 1), 5)
     7
     """
+    if not moves.step:
+        return day
     nearby = range(day, day + moves.step * (MOVE_DAYS_MAX + 1), moves.step)
     return next(filter(moves.is_included, nearby), day)
 

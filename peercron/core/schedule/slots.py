@@ -44,6 +44,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from itertools import islice, takewhile
 from typing import NamedTuple
+from zoneinfo import ZoneInfo
 
 from croniter import CroniterBadDateError, croniter
 
@@ -57,12 +58,15 @@ from peercron.core.model.triggers import (
     EveryTrigger,
     Trigger,
     dates_of,
+    timezone_of,
 )
 from peercron.core.schedule.cron import EVERY_DAY, ExpressionError, Field, Pick, parse, pick_for, picks_by_uid
 from peercron.core.schedule.dialect_hints import translation
 from peercron.core.schedule.dst import LAST_S, LocalTimes, Slots
-from peercron.core.schedule.moves import MovedTimes, Moves, target_day
+from peercron.core.schedule.moves import DAY_MS, Moves, target_day
+from peercron.core.schedule.pins import NO_PINS, Pins, moved_times
 from peercron.core.schedule.times_of_day import TimesOfDay
+from peercron.core.schedule.zoned_instants import MovedInstants, WallTimes, wall_at
 from peercron.core.schedule.zones import DAY, next_change, similar_zone, zone_named
 
 #: Maximum number of parsed cron expressions in the cache. An expression with `H` has a separate entry for each job.
@@ -75,7 +79,6 @@ DAYS_KEPT = 32_768
 #: searches 50 years, in which every possible date occurs. If it finds no match, the expression is invalid.
 PROBE_DAY = 0
 SECOND_MS = 1_000
-DAY_MS = DAY * SECOND_MS
 #: `mean_period_ms` examines this many matching days, which are whole weeks for any choice of weekdays. It stops early
 #: after SPAN_AVERAGED_DAYS.
 DAYS_AVERAGED = 60
@@ -91,6 +94,7 @@ class Moved(NamedTuple):
 
     trigger: Trigger
     moves: Moves
+    pins: Pins = NO_PINS
 
 
 #: The source of a job's slots; see `calendars.schedule_of`.
@@ -100,7 +104,7 @@ Schedule = Trigger | Moved
 def without_dates(schedule: Schedule) -> Schedule:
     """Return the schedule without its first and its last date."""
     if isinstance(schedule, Moved):
-        return Moved(_without_dates(schedule.trigger), schedule.moves)
+        return schedule._replace(trigger=_without_dates(schedule.trigger))
     return _without_dates(schedule)
 
 
@@ -185,7 +189,7 @@ def mean_period_ms(schedule: Schedule, uid: str) -> int:
     >>> mean_period_ms(CronTrigger("0 2,14 * * 1-5"), "") / 3_600_000
     16.8
     """
-    trigger, moves = schedule if isinstance(schedule, Moved) else (schedule, None)
+    trigger, moves = (schedule.trigger, schedule.moves) if isinstance(schedule, Moved) else (schedule, None)
     if isinstance(trigger, EveryTrigger) and moves is not None and DAY_MS % trigger.every_ms == 0:
         return mean_period_ms(Moved(CronTrigger("@daily"), moves), "") * trigger.every_ms // DAY_MS
     if not isinstance(trigger, CronTrigger):
@@ -210,7 +214,7 @@ def mean_period_ms(schedule: Schedule, uid: str) -> int:
 
 def slots_after(schedule: Schedule, after_ms: int, uid: str) -> Iterator[int]:
     """Return all slots strictly after an instant, lazily and in order. Raises ScheduleError."""
-    trigger, moves = schedule if isinstance(schedule, Moved) else (schedule, None)
+    trigger, moves = (schedule.trigger, schedule) if isinstance(schedule, Moved) else (schedule, None)
     first_ms, last_ms = dates_of(trigger)
     after_ms = max(after_ms, first_ms - 1) if first_ms else after_ms
     if isinstance(trigger, CronTrigger):
@@ -221,7 +225,7 @@ def slots_after(schedule: Schedule, after_ms: int, uid: str) -> Iterator[int]:
 
 
 def _slots_back(schedule: Schedule, through_ms: int, uid: str) -> Iterator[int]:
-    trigger, moves = schedule if isinstance(schedule, Moved) else (schedule, None)
+    trigger, moves = (schedule.trigger, schedule) if isinstance(schedule, Moved) else (schedule, None)
     first_ms, last_ms = dates_of(trigger)
     through_ms = min(through_ms, last_ms) if last_ms else through_ms
     if isinstance(trigger, CronTrigger):
@@ -256,7 +260,7 @@ def _instants_back(instants: LocalTimes, through_ms: int) -> Iterator[int]:
 
 
 class _Instants(NamedTuple):
-    """The slots of a trigger without a time zone, in ms. Its local times are those of UTC."""
+    """The slots of `every` or `at`, in ms. They serve as local times of UTC."""
 
     #: One of the slots. None: there is none.
     anchor_ms: int | None
@@ -276,26 +280,32 @@ class _Instants(NamedTuple):
         return anchor_ms if anchor_ms is not None and anchor_ms <= below else None
 
 
-def _instants_of(trigger: Trigger, moves: Moves | None) -> LocalTimes:
+def _instants_of(trigger: Trigger, moved: Moved | None) -> LocalTimes:
     if isinstance(trigger, EveryTrigger):
         instants = _Instants(trigger.anchor_ms, _every_of(trigger))
     else:
         instants = _Instants(trigger.at_ms if isinstance(trigger, AtTrigger) else None)
-    return instants if moves is None else MovedTimes(instants, moves, DAY_MS)
+    if moved is None:
+        return instants
+    if timezone_of(trigger) == "UTC":
+        return moved_times(instants, moved.moves, moved.pins, DAY_MS)
+    zone = known_zone(trigger)
+    return MovedInstants(instants, moved_times(WallTimes(instants, zone), moved.moves, moved.pins, DAY_MS), zone)
 
 
-def _moved_slots_of(trigger: CronTrigger, uid: str, moves: Moves | None) -> tuple[Slots, ...]:
+def _moved_slots_of(trigger: CronTrigger, uid: str, moved: Moved | None) -> tuple[Slots, ...]:
     parts = _slots_of(trigger, uid)
-    if moves is None:
+    if moved is None:
         return parts
-    return tuple([Slots(MovedTimes(each.local, moves, DAY), each.zone, each.gap, each.overlap) for each in parts])
+    return tuple([replace(each, local=moved_times(each.local, moved.moves, moved.pins, DAY)) for each in parts])
 
 
 def is_slot_of_day(trigger: Trigger, uid: str, slot_ms: int, *, day: int, origin: int) -> bool:
     """Return whether a slot on `day` is one that the trigger has on the day `origin`. Raises ScheduleError."""
     if not isinstance(trigger, CronTrigger):
-        unmoved_ms = slot_ms + (origin - day) * DAY_MS
-        return _instants_of(trigger, None).wall_through(unmoved_ms) == unmoved_ms
+        zone = known_zone(trigger)
+        unmoved = wall_at(zone, slot_ms) + (origin - day) * DAY_MS
+        return WallTimes(_instants_of(trigger, None), zone).wall_through(unmoved) == unmoved
     parts = [replace(each, local=_OneDay(each.local, origin, day)) for each in _slots_of(trigger, uid)]
     return any(each.last_through(slot_ms // SECOND_MS) == slot_ms // SECOND_MS for each in parts)
 
@@ -403,12 +413,18 @@ def _read_for(trigger: CronTrigger, uid: str) -> tuple[Slots, ...]:
     return tuple([_read(trigger, text, pick_for(uid)) for text in trigger.expressions])
 
 
-def _read(trigger: CronTrigger, text: str, pick: Pick) -> Slots:
-    zone = zone_named(trigger.timezone)
+def known_zone(trigger: Trigger) -> ZoneInfo:
+    """Return the time zone of a trigger. Raises ScheduleError if this machine does not know it."""
+    zone = zone_named(name := timezone_of(trigger))
     if zone is None:
-        similar = similar_zone(trigger.timezone)
+        similar = similar_zone(name)
         advice = f"did you mean {similar}?" if similar else "write a name like Europe/Berlin, or UTC"
-        raise ScheduleError(f"timezone: {trigger.timezone!r} is not known; {advice}")
+        raise ScheduleError(f"timezone: {name!r} is not known; {advice}")
+    return zone
+
+
+def _read(trigger: CronTrigger, text: str, pick: Pick) -> Slots:
+    zone = known_zone(trigger)
     try:
         expression = parse(text, pick)
     except ExpressionError as error:
