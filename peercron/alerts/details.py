@@ -15,7 +15,7 @@ from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
-from peercron.core.model.triggers import CronTrigger
+from peercron.core.model.triggers import CronTrigger, timezone_of
 from peercron.core.names import short_name
 from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.queries.expectations import duration_of_flow, expected_start_ms
@@ -194,7 +194,9 @@ def _timing_of_run(state: ClusterState, now_ms: int, run: Run | None, row: Histo
 def _run_lines(state: ClusterState, problem: Problem, run: Run | None, row: HistoryRow, timezone: str) -> Iterator[str]:
     job = state.jobs.get(row.job_uid)
     trigger = job.definition.trigger if job is not None else None
-    slot = f"slot {local_time(row.slot_ms, trigger.timezone if isinstance(trigger, CronTrigger) else timezone)}"
+    if trigger is not None and (isinstance(trigger, CronTrigger) or timezone_of(trigger) != "UTC"):
+        timezone = timezone_of(trigger)
+    slot = f"slot {local_time(row.slot_ms, timezone)}"
     known = find_flow(state, row.flow) if row.flow not in ("", ALONE, row.run_id) else None
     yield slot + (f", step {short_name(row.job_key)} in a flow of {short_name(known.flow.job_key)}" if known else "")
     if problem.kind is ProblemKind.FLOW_LATE:

@@ -11,6 +11,7 @@ from peercron.core.apply.idempotency import LEVEL as ONCE_LEVEL
 from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done, Refusal
 from peercron.core.commands import Command, Proposal
+from peercron.core.commands.older_levels import command_for_level
 from peercron.core.feature_level import level_of_named_field, objection
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
@@ -106,7 +107,8 @@ class NodeApi:
             left_s = max(0.0, until_s - node.clock.monotonic())
             supported_once = once if self.state.level >= ONCE_LEVEL else None
             supported_by = by if self.state.level >= AUDIT_LEVEL else ""
-            verdict = await node.proposals.submit(command, left_s, once=supported_once, by=supported_by)
+            supported = command_for_level(command, self.state.level)
+            verdict = await node.proposals.submit(supported, left_s, once=supported_once, by=supported_by)
             if isinstance(verdict, Done):
                 return verdict
             if verdict.code is not Refusal.STALE_SESSION:

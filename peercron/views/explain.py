@@ -18,13 +18,13 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask, ClassTask
 from peercron.core.model.triggers import (
     ConditionTrigger,
-    CronTrigger,
     EventTrigger,
     HookTrigger,
     ManualTrigger,
     ProbeTrigger,
     QueueTrigger,
     Trigger,
+    timezone_of,
 )
 from peercron.core.names import short_name
 from peercron.core.placement import ineligibility
@@ -167,7 +167,7 @@ def _local_time(job: Job, at_ms: int) -> str:
     # In some time zones, the last possible day lies in the year 10000, which `datetime` does not support.
     at_ms = min(at_ms, INSTANT_MS_MAX - DAY_MS)
     trigger = job.definition.trigger
-    zone = zone_named(trigger.timezone) if isinstance(trigger, CronTrigger) else None
+    zone = zone_named(timezone_of(trigger))
     if zone is None:
         return f"{datetime.fromtimestamp(at_ms // 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
     return f"{datetime.fromtimestamp(at_ms // 1000, zone):%Y-%m-%d %H:%M:%S} {zone.key}"

@@ -11,7 +11,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LIVE_RUN_STATES, NO_RUN_STATES, RunState
-from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger
+from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, timezone_of
 from peercron.core.reasons import words
 from peercron.core.schedule.calendars import left_out, schedule_of
 from peercron.core.schedule.in_words import schedule_in_words
@@ -33,8 +33,7 @@ NEAR_MS: Final = 30 * MINUTE_MS
 
 def local_zone(job: Job | None) -> str:
     """Return the time zone of the job's schedule, or UTC if the schedule has none or the job was deleted."""
-    trigger = job.definition.trigger if job is not None else None
-    return trigger.timezone if isinstance(trigger, CronTrigger) else "UTC"
+    return timezone_of(job.definition.trigger) if job is not None else "UTC"
 
 
 def explain_slot(

@@ -11,7 +11,7 @@ from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 
 from peercron.core.model.jobs import Definition
-from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, Trigger, dates_of
+from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, Trigger, dates_of, timezone_of
 from peercron.core.schedule.cron import (
     DAY_OF_MONTH,
     DAY_OF_WEEK,
@@ -70,7 +70,7 @@ def schedule_in_words(definition: Definition, uid: str = "") -> str:
 def date_texts(trigger: Trigger) -> tuple[str, str]:
     """Return the first and the last date of a trigger, each as a day of its time zone, as an instant, or as ""."""
     first_ms, last_ms = dates_of(trigger)
-    zone = (zone_named(trigger.timezone) if isinstance(trigger, CronTrigger) else None) or UTC
+    zone = zone_named(timezone_of(trigger)) or UTC
 
     def text(at_ms: int, beside_ms: int) -> str:
         day, other = ((_EPOCH + timedelta(milliseconds=each)).astimezone(zone).date() for each in (at_ms, beside_ms))

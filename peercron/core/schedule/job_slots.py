@@ -14,7 +14,7 @@ from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Cursor, Job
 from peercron.core.schedule.calendars import Rules, day_of, end_of_day_ms, schedule_of
 from peercron.core.schedule.moved_slots import skipped_slots
-from peercron.core.schedule.slots import slots_after
+from peercron.core.schedule.slots import latest_slots, slots_after
 
 #: A range has at most this many excluded days. A yearly job that is left out has one, and a daily one 365.
 EXCLUDED_DAYS_MAX: Final = 1_000
@@ -42,6 +42,15 @@ def slots_of(job: Job, cursor: Cursor, calendars: Mapping[str, Rules], after_ms:
     instants = slots_after(schedule_of(job, calendars), after_ms, job.uid)
     for at_ms in takewhile(lambda each: each <= INSTANT_MS_MAX, instants):
         yield Slot(at_ms, dict(skipped_slots(job, cursor, calendars, (at_ms,))).get(at_ms, ""))
+
+
+def latest_slots_of(
+    job: Job, cursor: Cursor, calendars: Mapping[str, Rules], *, after_ms: int, through_ms: int, limit: int
+) -> list[Slot]:
+    """Return the last `limit` slots after `after_ms` and through `through_ms`, in order. Raises ScheduleError."""
+    instants = latest_slots(schedule_of(job, calendars), after_ms, through_ms, job.uid, limit)
+    reasons = dict(skipped_slots(job, cursor, calendars, instants))
+    return [Slot(at_ms, reasons.get(at_ms, "")) for at_ms in instants]
 
 
 def slots_in_range(

@@ -59,7 +59,7 @@ class MovedInstants:
     """The instants of `moved`, which are the local times of `instants` after a move.
 
     A slot that moves into skipped local times is at the end of the gap. One that moves into repeated local times is in
-    the first pass. A slot that stays keeps its instant, also in the second pass.
+    the first pass. A slot that stays keeps its instant, also in the second pass. Equal local times make one slot.
     """
 
     instants: LocalTimes
@@ -68,7 +68,11 @@ class MovedInstants:
 
     def wall_after(self, above: int) -> int | None:
         wall, own = self.moved.wall_after(wall_reached(self.zone, above)), self.instants.wall_after(above)
-        found = [self._instant(wall)] if wall is not None else []
+        found = []
+        while wall is not None:
+            found.append(at_ms := self._instant(wall))
+            # After a slot in the second pass, a later local time can still be an earlier instant.
+            wall = self.moved.wall_after(wall) if wall < wall_reached(self.zone, at_ms) else None
         return min([*found, own] if own is not None and self._stays(own) else found, default=None)
 
     def wall_through(self, below: int) -> int | None:

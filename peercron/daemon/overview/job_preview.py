@@ -26,11 +26,10 @@ from peercron.core.model.triggers import (
 from peercron.core.placement.eligibility import is_candidate
 from peercron.core.queries.misfire_and_overlap import window_ms
 from peercron.core.queries.workers import each_node_for, worker_index, worker_named
-from peercron.core.schedule.calendars import next_included_slot, schedule_of
+from peercron.core.schedule.calendars import next_included_slot, schedule_of, zone_of
 from peercron.core.schedule.gaps import longest_gap
 from peercron.core.schedule.in_words import likely_mistake, schedule_in_words
 from peercron.core.schedule.slots import depends_on_uid, next_slot, skipped_local_time
-from peercron.core.schedule.zones import zone_named
 from peercron.daemon.overview.join_preview import notes_on_join
 from peercron.daemon.overview.secrets_preview import notes_on_secrets
 from peercron.formats.api.jobs_toml import Preview
@@ -69,7 +68,7 @@ def schedule_view(
 ) -> Preview:
     """Return a dict with a description of the schedule (`in_words`) and the times of the next runs (`next`).
 
-    Times of a cron schedule are in its time zone, all others in UTC. The result is empty if the job has no schedule.
+    Times are in the job's time zone. The result is empty if the job has no schedule.
 
     `uid` is empty for a job that does not exist yet. If the cron expression of such a job contains `H`, the result has
     no `next`, because the value of `H` is derived from the uid.
@@ -80,7 +79,7 @@ def schedule_view(
     in_words: Preview = {"in_words": schedule_in_words(definition, uid)}
     if not uid and depends_on_uid(trigger):
         return in_words
-    zone = (zone_named(trigger.timezone) if isinstance(trigger, CronTrigger) else None) or UTC
+    zone = zone_of(trigger)
     runs = [datetime.fromtimestamp(slot / 1_000, UTC) for slot in _next_runs(state, definition, now_ms, uid, count)]
     return in_words | {"next": [run.astimezone(zone).isoformat(timespec="seconds") for run in runs]}
 

@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from datetime import UTC, datetime
+from datetime import datetime
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.dependencies import cycle
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.joins import NIGHTS_LEVEL
 from peercron.core.model.policies import Require
-from peercron.core.model.triggers import CronTrigger
 from peercron.core.names import short_name
 from peercron.core.queries.joins import is_join, job_of, scheduled_jobs
-from peercron.core.schedule.calendars import next_included_slot
+from peercron.core.schedule.calendars import next_included_slot, zone_of
 from peercron.core.schedule.pairing import partner_slot, rarest
 from peercron.core.schedule.slots import depends_on_uid
-from peercron.core.schedule.zones import zone_named
 
 
 def notes_on_join(
@@ -84,6 +82,6 @@ def _has_unknown_times(job: Job) -> bool:
 
 def _local_time(job: Job, at_ms: int) -> str:
     trigger = job.definition.trigger
-    zone = (zone_named(trigger.timezone) if isinstance(trigger, CronTrigger) else None) or UTC
+    zone = zone_of(trigger)
     at = datetime.fromtimestamp(at_ms // 1_000, zone)
     return f"{at:%a %Y-%m-%d %H:%M}" + (f":{at:%S}" if at.second else "") + f" {at:%Z}"

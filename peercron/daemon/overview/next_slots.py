@@ -8,7 +8,8 @@ from collections.abc import Iterator
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.model.slice_mode import is_leaderless
-from peercron.core.schedule.slots import ScheduleError, next_slot
+from peercron.core.schedule.job_slots import slots_of
+from peercron.core.schedule.slots import ScheduleError
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.views.json_rows import upcoming_slot
 
@@ -21,7 +22,7 @@ def next_slot_of(state: ClusterState, job: Job, now_ms: int) -> int | None:
     if not is_leaderless(job.definition):
         return upcoming_slot(state, job)
     try:
-        return next_slot(job.definition.trigger, now_ms, job.uid)
+        return next((slot.at_ms for slot in slots_of(job, state.cursors[job.uid], state.calendars, now_ms)), None)
     except ScheduleError:  # for example, the time zone data of this node is too old for the trigger
         return None
 

@@ -32,6 +32,7 @@ from peercron.core.model.triggers import (
     ProbeTrigger,
     QueueTrigger,
     Trigger,
+    timezone_of,
 )
 from peercron.core.schedule.in_words import date_texts
 from peercron.core.schedule.slots import check
@@ -97,16 +98,17 @@ def read_trigger(table: JobTable, add_problem: AddProblem) -> Trigger:
 def render_trigger(trigger: Trigger) -> dict[str, Any]:
     """Return a trigger as keys of a job. Keys with their default value are left out."""
     dates = {key: text for key, text in zip(DATE_KEYS, date_texts(trigger), strict=True) if text}
+    zone = {} if timezone_of(trigger) == "UTC" else {"timezone": timezone_of(trigger)}
     match trigger:
-        case CronTrigger(_, timezone, gap, overlap):
+        case CronTrigger(_, _, gap, overlap):
             dst = {name: str(value) for name, value in (("gap", gap), ("overlap", overlap)) if value}
-            zone = {} if timezone == "UTC" else {"timezone": timezone}
             return {"schedule": "; ".join(trigger.expressions)} | zone | ({"dst": dst} if dst else {}) | dates
         case EveryTrigger(every_ms, anchor_ms):
-            anchor = {"anchor": format_instant(anchor_ms)} if anchor_ms else {}
-            return {"every": format_duration(every_ms)} | anchor | dates
+            has_anchor = anchor_ms or not _same_in_zone(every_ms, trigger.timezone)
+            anchor = {"anchor": format_instant(anchor_ms)} if has_anchor else {}
+            return {"every": format_duration(every_ms)} | anchor | zone | dates
         case AtTrigger(at_ms):
-            return {"at": format_instant(at_ms)}
+            return {"at": format_instant(at_ms)} | zone
         case ConditionTrigger(condition):
             return {"when": condition}
         case HookTrigger(secret):
@@ -144,20 +146,21 @@ def _read_time(key: str, table: JobTable, add_problem: AddProblem) -> Trigger:
         first, *more = dict.fromkeys(filter(None, texts)) or [""]
         return CronTrigger(first, table.timezone or "UTC", gap, overlap, tuple(more))
     if key == "at":
-        return AtTrigger(_instant_ms("at", table, add_problem))
+        return AtTrigger(_instant_ms("at", table, add_problem), table.timezone or "UTC")
     every_ms = duration_ms("every", table.every or "", add_problem, min_ms=limits.EVERY_MS_MIN, max_ms=EVERY_MS_MAX)
     zone = table.timezone
     if table.anchor is None and zone and not _same_in_zone(every_ms, zone):
         return _from_local_midnight(every_ms, zone)
     if table.anchor is None and (expression := _expression_for_calendar(every_ms, table)):
         return CronTrigger(expression, zone or "UTC")
-    return EveryTrigger(every_ms, _instant_ms("anchor", table, add_problem) if table.anchor else 0)
+    anchor_ms = _instant_ms("anchor", table, add_problem) if table.anchor else 0
+    return EveryTrigger(every_ms, anchor_ms, timezone=zone or "UTC")
 
 
 def _expression_for_calendar(every_ms: int, table: JobTable) -> str:
     """Return the interval as a cron expression if the job's calendar needs a time zone other than UTC.
 
-    Only a cron trigger has a time zone. With any other trigger, the days of the calendar would begin at midnight UTC.
+    Below feature level 5, only a cron trigger has a time zone. Stored jobs have this form, and must stay unchanged.
     Returns "" if the job has no calendar, if its time zone is UTC or unknown, or if cron cannot express the interval.
     """
     has_calendar = table.calendar.include or table.calendar.exclude
@@ -174,7 +177,7 @@ def _from_local_midnight(every_ms: int, timezone: str) -> Trigger:
         return CronTrigger(expression, timezone)
     zone = zone_named(timezone)
     assert zone is not None, "for an unknown time zone, _same_in_zone returns True, so this function is not called"
-    return EveryTrigger(every_ms, -offset_at(zone, _WINTER_AND_SUMMER[0]) * 1_000 % every_ms)
+    return EveryTrigger(every_ms, -offset_at(zone, _WINTER_AND_SUMMER[0]) * 1_000 % every_ms, timezone=timezone)
 
 
 def _cron_expression(every_ms: int) -> str:

@@ -399,8 +399,8 @@ def test_a_job_has_a_description_and_tags() -> None:
     [
         ("1d", CronTrigger("0 0 * * *", "Europe/Berlin")),
         ("6h", CronTrigger("0 */6 * * *", "Europe/Berlin")),
-        ("2d", EveryTrigger(172_800_000, 172_800_000 - 3_600_000)),
-        ("1h", EveryTrigger(3_600_000)),
+        ("2d", EveryTrigger(172_800_000, 172_800_000 - 3_600_000, timezone="Europe/Berlin")),
+        ("1h", EveryTrigger(3_600_000, timezone="Europe/Berlin")),
     ],
 )
 def test_an_interval_counts_from_midnight_in_its_time_zone(every: str, expected: Trigger) -> None:

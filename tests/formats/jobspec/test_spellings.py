@@ -45,7 +45,10 @@ def problem(document: object) -> str:
             {"schedule": "0 2 * * *", "timezone": "Europe/Berlin"},
         ),
         ({"at": "2030-12-01T10:00Z"}, {"at": "2030-12-01T10:00:00Z"}),
-        ({"at": "2030-12-01 10:00", "timezone": "Europe/Berlin"}, {"at": "2030-12-01T09:00:00Z"}),
+        (
+            {"at": "2030-12-01 10:00", "timezone": "Europe/Berlin"},
+            {"at": "2030-12-01T09:00:00Z", "timezone": "Europe/Berlin"},
+        ),
         ({"retry": 3}, {"retry": {"max": 3}}),
         ({"retry": {"max": 3, "base": 5}}, {"retry": {"max": 3, "base": "5s"}}),
         ({"retry": {"max": 3.0}}, {"retry": {"max": 3}}),

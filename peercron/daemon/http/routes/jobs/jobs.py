@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from itertools import islice, takewhile
+from itertools import islice
 from typing import Any, cast
 from urllib.parse import quote
 
@@ -15,20 +15,18 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import DeleteJob, FailBack, MoveJob, PauseJob, PutJob, ResumeJob
 from peercron.core.commands.runs import RunJob
-from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.slice_mode import is_leaderless
-from peercron.core.model.triggers import CronTrigger
+from peercron.core.model.triggers import timezone_of
 from peercron.core.preconditions import ANY_REVISION
 from peercron.core.queries.job_nodes import owner
 from peercron.core.queries.runs import entries_of, runs_of
 from peercron.core.reasons import words
 from peercron.core.reconciler.slice_mode import guard_band_conflict
-from peercron.core.schedule.calendars import schedule_of
 from peercron.core.schedule.in_words import schedule_in_words
-from peercron.core.schedule.moved_slots import origins_of, skipped_slots
-from peercron.core.schedule.slots import slots_after
+from peercron.core.schedule.job_slots import Slot, slots_of
+from peercron.core.schedule.moved_slots import origins_of
 from peercron.core.schedule.zones import zone_named
 from peercron.daemon.http.auth import caller_of
 from peercron.daemon.http.body_fields import json_body
@@ -328,20 +326,17 @@ async def next_slots(request: web.Request, query: api.NextSlotsQuery) -> api.Slo
     slots = await list_cooperatively(islice(_slots_after(state, job, after_ms), query.n))
     if job.uid not in state.jobs:  # it was deleted meanwhile
         raise JobNotFound(job.key)
-    trigger = job.definition.trigger
-    zone = trigger.timezone if isinstance(trigger, CronTrigger) else "UTC"
+    zone = timezone_of(job.definition.trigger)
     shares = state.slices[job.uid].shares if is_leaderless(job.definition) else ()
-    skipped = {slot: reason for slot in slots if (reason := guard_band_conflict(shares, slot))}
-    skipped |= skipped_slots(job, state.cursors[job.uid], state.calendars, slots)
     views = []
-    for slot in slots:
+    for slot, left_out in slots:
         view: api.Slot = {
             "slot": slot,
             "scheduled_for": json_rows.instant(slot),
             "local": _local_time(slot, zone),
         }
-        if slot in skipped:
-            view["left_out"] = words(skipped[slot])
+        if reason := left_out or guard_band_conflict(shares, slot):
+            view["left_out"] = words(reason)
         if slot not in (origins := origins_of(job, state.calendars, slot)):
             view["moved_from"] = [_local_time(origin, zone).partition("T")[0] for origin in origins]
         if job.definition.mode is Mode.SLICE:
@@ -350,13 +345,11 @@ async def next_slots(request: web.Request, query: api.NextSlotsQuery) -> api.Slo
     return {"job": job.key, "paused": job.paused, "timezone": zone, "next": views}
 
 
-def _slots_after(state: ClusterState, job: Job, after_ms: int) -> Iterator[int]:
-    """Yield the slots after an instant. Slots after the year 9999 have no date, and are left out."""
+def _slots_after(state: ClusterState, job: Job, after_ms: int) -> Iterator[Slot]:
+    cursor = state.cursors[job.uid]
     if job.uid in state.application_jobs:  # only its application knows the later slots
-        yield from (slot for slot in [state.cursors[job.uid].next_ms or 0] if slot > after_ms)
-        return
-    slots = slots_after(schedule_of(job, state.calendars), after_ms, job.uid)
-    yield from takewhile(lambda slot: slot <= INSTANT_MS_MAX, slots)
+        return (Slot(at_ms) for at_ms in [cursor.next_ms or 0] if at_ms > after_ms)
+    return slots_of(job, cursor, state.calendars, after_ms)
 
 
 def _local_time(slot_ms: int, zone: str) -> str:

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from dataclasses import replace
 
 from aiohttp import web
 
 from peercron.core.apply.jobs import checks_of_file, find, refusal_of_put
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import PutJob, StageJobs
+from peercron.core.commands.older_levels import ZONES_LEVEL, definition_for_level
 from peercron.core.feature_level import SINCE, objection
 from peercron.core.model.jobs import Job
 from peercron.core.queries.revisions import waiting_on_own_revision
 from peercron.core.reasons import words
 from peercron.daemon.http.endpoints import serves, serves_response
-from peercron.daemon.http.interfaces import CLOCK
+from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.job_bodies import json_or_toml, only_job
 from peercron.daemon.http.jobs_toml_commit import commit_job_file
 from peercron.daemon.http.request_parameters import (
@@ -70,6 +72,7 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
 async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
     """Return the change that saving a draft would make. If the edited job was deleted meanwhile, the draft is new."""
     spec, state = only_job(await json_or_toml(request)), await fresh_state(request)
+    spec = _for_level(spec, state.level)
     job = find(state, with_namespace(query.replaces)) if query.replaces else None
     command = PutJob(spec.definition)
     # A job that others follow cannot move, but the draft may still be saved as a copy.
@@ -126,7 +129,14 @@ async def _read_document(request: web.Request, prune: bool) -> JobsDocument:
         raise ConfigError(
             [Problem("owner", "required with prune, which deletes the jobs of this owner that are not in the file")]
         )
+    if (level := node_of(request).state.level) < ZONES_LEVEL:
+        specs = await list_cooperatively(_for_level(spec, level) for spec in document.specs)
+        return replace(document, specs=tuple(specs))
     return document
+
+
+def _for_level(spec: JobSpec, level: int) -> JobSpec:
+    return replace(spec, definition=definition_for_level(spec.definition, level))
 
 
 async def _read_cooperatively(body: object) -> JobsDocument:

@@ -9,8 +9,7 @@ from typing import Final
 from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.schedule.calendars import left_out, schedule_of
-from peercron.core.schedule.slots import next_slot
+from peercron.core.schedule.job_slots import Slot, slots_of
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import CLOCK
 from peercron.daemon.http.request_parameters import fresh_state
@@ -36,10 +35,10 @@ async def upcoming_slots(request: web.Request, query: api.UpcomingQuery) -> api.
     state, now_ms = await fresh_state(request), request.app[CLOCK].wall_ms()
     until_ms = now_ms + query.hours * 60 * MINUTE_MS
     jobs = [] if state.paused else list(state.jobs.values())
-    first: list[tuple[int, str]] = []
+    first: list[tuple[Slot, str]] = []
     async for job in iterate_cooperatively(jobs):
-        if not job.paused and (at_ms := next_slot(schedule_of(job, state.calendars), now_ms, job.uid)) is not None:
-            heapq.heappush(first, (at_ms, job.uid))
+        if not job.paused and (slot := _slot_after(state, job.uid, now_ms)) is not None:
+            heapq.heappush(first, (slot, job.uid))
     slots = await list_cooperatively(_in_order(state, first, until_ms))
     if len(slots) > SLOTS_MAX:
         last_ms = slots[-1][0]
@@ -61,23 +60,27 @@ async def upcoming_slots(request: web.Request, query: api.UpcomingQuery) -> api.
     return {"until": instant(until_ms), "minutes": list(minutes.values())}
 
 
-def _in_order(state: ClusterState, first: list[tuple[int, str]], until_ms: int) -> Iterator[tuple[int, str]]:
+def _slot_after(state: ClusterState, uid: str, after_ms: int) -> Slot | None:
+    job = state.jobs.get(uid)  # the job may have been deleted meanwhile
+    return None if job is None else next(slots_of(job, state.cursors[uid], state.calendars, after_ms), None)
+
+
+def _in_order(state: ClusterState, first: list[tuple[Slot, str]], until_ms: int) -> Iterator[tuple[int, str]]:
     """Yield the time (UTC ms) and the job's key for each slot up to `until_ms`, the soonest first.
 
     The key is "" if the slot falls on a day that the job excludes. Stops after SLOTS_MAX + 1 slots: the last one tells
     the caller that there are too many.
 
-    `first` is a heap with one pair for each job: the time of its first slot (UTC ms), and its uid. It is used up.
+    `first` is a heap with one pair for each job: its first slot, and its uid. It is used up.
     """
     soonest, count = first, 0
-    while soonest and soonest[0][0] <= until_ms and count <= SLOTS_MAX:
-        at_ms, uid = soonest[0]
-        job = state.jobs.get(uid)  # the job may have been deleted meanwhile
-        following = None if job is None else next_slot(schedule_of(job, state.calendars), at_ms, uid)
+    while soonest and soonest[0][0].at_ms <= until_ms and count <= SLOTS_MAX:
+        slot, uid = soonest[0]
+        job, following = state.jobs.get(uid), _slot_after(state, uid, slot.at_ms)
         if following is None:
             heapq.heappop(soonest)
         else:
             heapq.heapreplace(soonest, (following, uid))
         if job is not None:
             count += 1
-            yield at_ms, "" if left_out(job, state.calendars, (at_ms,)) else job.key
+            yield slot.at_ms, "" if slot.left_out else job.key
