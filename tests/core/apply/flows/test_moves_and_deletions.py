@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from peercron.alerts.services.pagerduty import event_of
 from peercron.core.commands.alerts import SilenceAlerts
-from peercron.core.commands.jobs import ApplyJobs, DeleteJob, MoveJob
+from peercron.core.commands.jobs import ApplyJobs, DeleteJob, MoveJob, PutJob
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.runs import RetryFlow, RunJob
 from peercron.core.model.jobs import Definition
+from peercron.core.model.policies import Require
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
 from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.queries.packed_flows import find_flow
@@ -361,3 +363,25 @@ def test_a_night_does_not_take_the_end_of_a_deleted_job_for_that_of_a_new_one(c)
     c.must(RunJob("default/b", again=run_id))
     c.succeed("b")
     assert c.running("join") == []
+
+
+def test_a_waiting_end_has_the_result_of_a_moved_job_under_its_new_name(c) -> None:
+    c.apply(a="timed", clean="a", b="timed", join="clean b")
+    c.wait()
+    c.succeed("a", "clean")
+    upgrade(c)
+    c.apply(prune=False, fetch="timed", clean="fetch")
+    c.move("a", "a2")
+    c.succeed("b")
+    assert c.seen_by("join")[1] == ["a2", "b", "clean"]
+
+
+def test_a_step_that_needs_any_success_ignores_upstream_jobs_outside_its_flow(c) -> None:
+    c.apply(extract="", a="extract", load="a")
+    c.begin()
+    c.succeed("extract")
+    upgrade(c)
+    c.apply(prune=False, fetch="", a="fetch", b="fetch")
+    c.must(PutJob(replace(_job("load", "a b"), require=Require.ANY_SUCCEEDED)))
+    c.succeed("a")
+    assert c.seen_by("load") == (DAY, ["a", "extract"])
