@@ -26,6 +26,7 @@ from peercron.core.model.locks import Grant, Lock, Waiter
 from peercron.core.model.members import Invitation, Member, Seat
 from peercron.core.model.message_queues import Delivery, Item, Queue, QueueIndex
 from peercron.core.model.placement_history import Incumbent, Place, Wellness
+from peercron.core.model.repairs import BackfillRow, Repair
 from peercron.core.model.revisions import Revision
 from peercron.core.model.runs import Run, ShardCounts
 from peercron.core.model.shared_state import Change, Key, KeyOrder
@@ -298,6 +299,10 @@ class ClusterState:
     revisions: dict[str, tuple[Revision, ...]] = since(4, default_factory=Table)
     #: Sum of the `weight` of all these revisions.
     revisions_weight: int = since(4, default=0)
+    #: Id of a live flow that a backfill or a retry has asked for -> that request.
+    repair_flows: dict[str, Repair] = since(5, default_factory=dict)
+    #: Id -> backfill: the live ones, and the last BACKFILLS_KEPT that have ended.
+    backfills: dict[str, BackfillRow] = since(5, default_factory=dict)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})

@@ -56,6 +56,7 @@ from peercron.core.queries.packed_runs import unpack_entry, unpack_run
 from tests.core.application_invariants import application_violations
 from tests.core.lock_invariants import lock_violations, valid_grants
 from tests.core.queue_invariants import queue_violations
+from tests.core.repair_invariants import repair_overlaps, repair_violations
 from tests.core.worker_invariants import worker_violations
 
 #: `Attempt.session` of attempts that a node has started without the leader (mode slice with on_absent = skip).
@@ -68,7 +69,7 @@ def violations(state: ClusterState) -> list[str]:
         *(_runs, _live_runs, _attempts, _live_attempts, _unplaced, _ledger, _jobs, _members, _shards, _results),
         *(_limits, _leases, _slices, _keys, _changes, _idempotency, _health, _placement_history, _dependencies, _flows),
         *(_pools, _room, _missing_classes, _tokens, _payloads, queue_violations, lock_violations),
-        *(_revisions, worker_violations, application_violations),
+        *(_revisions, worker_violations, application_violations, repair_violations),
     )
     return [problem for check in checks for problem in check(state)]
 
@@ -124,7 +125,7 @@ def _runs(state: ClusterState) -> Iterator[str]:
             yield f"run {run_id} is {run.state} with finished_ms = {run.finished_ms}"
         if run.not_before_ms and run.state is not RunState.QUEUED:
             yield f"run {run_id} is {run.state} with not_before_ms = {run.not_before_ms}"
-        if run.state in NO_RUN_STATES:
+        if run.state in NO_RUN_STATES and (run.tries or not run.done_by):
             yield f"run {run_id} is {run.state}, but only a slot without a run can have this state"
 
 
@@ -230,6 +231,9 @@ def _unplaced(state: ClusterState) -> Iterator[str]:
         if job is None:
             continue
         runs = [state.runs[run_id] for run_id in run_ids if run_id in state.runs]
+        if any(run.is_repair for run in runs):  # `repair_violations` checks which of them may wait for a node
+            found |= {run.id for run in runs if run.id in state.unplaced and run.state is RunState.QUEUED}
+            continue
         runs = [run for run in runs if not _waits_for_flow(state, run)]
         if uid in state.live_flows:
             # A run that has begun or waits for a node keeps its turn, even if an earlier run could start now.
@@ -549,7 +553,7 @@ def _limits(state: ClusterState) -> Iterator[str]:
         yield "`staged` has parts without a restore, or another size than the restore has received"
     if stage is not None and (stage.arrived > stage.size or len(state.staged) > stage.parts):
         yield "a restore has received more than it announced"
-    queued = Counter(run.job_uid for run in state.runs.values() if run.state is RunState.QUEUED)
+    queued = Counter(run.job_uid for run in state.runs.values() if run.state is RunState.QUEUED and not run.is_repair)
     for uid, job in state.jobs.items():
         # One run more than the limit is right, because a running run returns to the queue when its node is lost.
         if job.definition.overlap is Overlap.QUEUE_ALL and queued[uid] > QUEUED_SLOTS_MAX + 1:
@@ -613,6 +617,8 @@ class History:
             added = [run_id for run_id in run_ids if run_id not in before and "-" not in run_id.partition("/")[2]]
             # Runs for queue items do not wait for each other.
             new = [run_id for run_id in added if not state.runs[run_id].delivery]
+            yield from repair_overlaps(state, [state.runs[run_id] for run_id in new], command)
+            new = [run_id for run_id in new if not state.runs[run_id].is_repair]
             new = [run_id for run_id in new if not _waits_as_retry(state.runs[run_id], command)]
             new = [run_id for run_id in new if not _waits_as_step(state, state.runs[run_id])]
             if not new or uid not in state.jobs or uid in state.application_jobs:
@@ -621,7 +627,12 @@ class History:
             rows = [state.runs[run_id] for run_id in run_ids if state.runs[run_id].posted or not posting]
             if state.jobs[uid].definition.flow.overlap is not None:
                 continue  # the overlap policy of the flow replaces that of the job
-            rows = [run for run in rows if not _may_wait_for_flows(state, run)]
+            is_repairing = any(
+                run.is_repair and (run.attempts or run.shards or run.posted or run.definition) for run in rows
+            )
+            rows = [run for run in rows if not _may_wait_for_flows(state, run) and not run.is_repair]
+            if is_repairing and not any(run.attempts or run.shards for run in rows):
+                continue  # only a repair is in their way, so they all wait
             # One command can create several steps of a job. The first may start, and the others wait.
             rows = [run for run in rows if run.id in before or not _waits_as_step(state, run)]
             match state.jobs[uid].definition.overlap:

@@ -12,12 +12,13 @@ from dataclasses import fields
 
 from peercron.core.apply import apply
 from peercron.core.apply.attempt_grants import HURDLES
-from peercron.core.apply.runs import begin_waiting_flows, turn_has_come
+from peercron.core.apply.runs import begin_waiting_flows
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.runs import PlaceRun
 from peercron.core.model.runs import RunState
 from peercron.core.planner.planner import Planner
+from peercron.core.queries.admission import turn_has_come
 
 
 def overlooked(state: ClusterState, now_ms: int) -> list[str]:

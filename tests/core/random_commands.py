@@ -51,6 +51,7 @@ from peercron.core.commands.runs import (
     AttemptReady,
     AttemptStarted,
     Backfill,
+    CancelBackfill,
     CancelFlow,
     CancelRun,
     Checkpoint,
@@ -292,7 +293,11 @@ def _flow(dice: Random, state: ClusterState) -> Command:
     ended = [unpack_flow(packed).flow.id for kept in state.ended_flows.values() for packed in kept]
     flow_id = dice.choice([*state.flows, *ended, "1/1"])
     if dice.random() < 0.3:
-        return CancelFlow(flow_id)
+        return (
+            CancelBackfill(dice.choice([*state.backfills]))
+            if state.backfills and state.index % 2
+            else CancelFlow(flow_id)
+        )
     return RetryFlow(flow_id, dice.choice(("", "", *[f"default/{name}" for name in JOBS])))
 
 

@@ -45,6 +45,7 @@ def test_the_retry_of_a_flow_may_wait_behind_a_live_run() -> None:
 def test_the_retry_of_a_flow_must_not_start_beside_a_live_run(monkeypatch: pytest.MonkeyPatch) -> None:
     state, monday = failed_monday_and_live_tuesday()
     monkeypatch.setattr(runs, "turn_has_come", lambda *_: True)
+    monkeypatch.setattr(runs, "runs_in_turn", lambda state, job: list(state.live_runs[job.uid]))
     assert overlaps_after(state, RetryFlow(monday))
 
 
@@ -54,10 +55,11 @@ def test_the_retry_of_a_single_run_is_not_exempt(monkeypatch: pytest.MonkeyPatch
     assert overlaps_after(state, RunJob(EXTRACT, again=monday))
 
 
-def test_a_waiting_retry_counts_as_a_live_run_for_later_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_a_repair_is_no_obstacle_for_later_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     state, monday = failed_monday_and_live_tuesday()
     done(state, RetryFlow(monday))
-    monkeypatch.setattr(runs, "turn_has_come", lambda *_: False)
+    end(state, "extract")
+    assert overlaps_after(state, RunJob(EXTRACT)) == []
     end(state, "extract")
     ignore_the_policy(monkeypatch)
     assert overlaps_after(state, RunJob(EXTRACT))

@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import pairwise
 
 from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.jobs import find
-from peercron.core.apply.runs import enqueue
+from peercron.core.apply.runs import advance, cancel, cancel_flow, enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands.runs import Backfill
-from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, QUEUED_SLOTS_MAX
+from peercron.core.commands.runs import Backfill, CancelBackfill
+from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, OLD_SUCCESSES_MAX, POSTED_RUNS_MAX, QUEUED_SLOTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Overlap
+from peercron.core.model.repairs import REPAIRS_LEVEL, BackfillRow, Repair
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.runs import entries_of, live_runs
 from peercron.core.queries.slot_outcomes import jobs_of_slot, live_slots
+from peercron.core.reasons import coded
 
 #: From this feature level on, the command says when its slots were judged.
 JUDGED_LEVEL = 4
@@ -44,14 +47,45 @@ def backfill(state: ClusterState, command: Backfill) -> Verdict:
         wanted = _still_wanted(state, job, command)
     else:
         wanted = slots_to_run(state, job, command.slots, force=command.force)
-    queued = sum(run.state is RunState.QUEUED for run in live_runs(state, job.uid))
+    queued = waiting_runs(state, job)
     if queued + len(wanted) > QUEUED_SLOTS_MAX:
         return refuse(state.index, Refusal.LIMIT, "backfill_limit", len(wanted), queued, QUEUED_SLOTS_MAX)
+    backfill_id, repair = ledger.run_id_of_request(job.uid, state.index), None
+    if wanted and state.level >= REPAIRS_LEVEL:
+        outcomes, repair = (RunState.QUEUED,) * len(wanted), Repair(command.force)
+        row = BackfillRow(backfill_id, job.uid, state.now_ms, wanted, outcomes, command.force)
+        state.backfills[backfill_id] = replace(row, old_successes=command.old_successes)
     for nth, slot_ms in enumerate(wanted):
-        run_id = f"{ledger.run_id_of_request(job.uid, state.index)}-{nth}"
-        enqueue(state, job, run_id, slot_ms, manual=True, at_once=command.at_once)
+        enqueue(state, job, f"{backfill_id}-{nth}", slot_ms, manual=True, at_once=command.at_once, repair=repair)
     state.touch(job.uid)
     return Done(state.index, len(wanted))
+
+
+def waiting_runs(state: ClusterState, job: Job) -> int:
+    """Return how many runs count against the limit of a backfill. Repairs must leave room for the job's slots."""
+    live = live_runs(state, job.uid)
+    excess = sum(run.is_repair for run in live) + QUEUED_SLOTS_MAX - POSTED_RUNS_MAX
+    return max(excess, sum(run.state is RunState.QUEUED for run in live))
+
+
+@applies(CancelBackfill)
+def cancel_backfill(state: ClusterState, command: CancelBackfill) -> Verdict:
+    """Cancel the runs and flows of a backfill that have not ended. Returns their number."""
+    row = state.backfills.get(command.backfill_id)
+    if row is None:
+        return refuse(state.index, Refusal.NOT_FOUND, "no_backfill", command.backfill_id)
+    if row.ended_ms:
+        return refuse(state.index, Refusal.CONFLICT, "backfill_ended", row.id)
+    state.backfills[row.id] = replace(row, cancelled=True)
+    live = [f"{row.id}-{nth}" for nth, outcome in enumerate(row.outcomes) if outcome is RunState.QUEUED]
+    for run_id in live:  # first of all, so that the end of one run starts no other
+        if run_id in state.runs:
+            cancel(state, state.runs[run_id], coded("cancelled_on_request"))
+    for flow_id in live:
+        if flow_id in state.flows:
+            cancel_flow(state, state.flows[flow_id], coded("flow_cancelled"))
+    advance(state, row.job_uid)
+    return Done(state.index, len(live))
 
 
 def slots_to_run(state: ClusterState, job: Job, slots: tuple[int, ...], *, force: bool) -> tuple[int, ...]:
@@ -78,6 +112,8 @@ def _refusal(state: ClusterState, job: Job, command: Backfill) -> Refused | None
         return refuse(state.index, Refusal.INVALID, "backfill_slots")
     if len(slots) > QUEUED_SLOTS_MAX:
         return refuse(state.index, Refusal.LIMIT, "backfill_slots_max", len(slots), QUEUED_SLOTS_MAX)
+    if len(command.old_successes) > OLD_SUCCESSES_MAX:
+        return refuse(state.index, Refusal.LIMIT, "number_range", "old_successes", 0, OLD_SUCCESSES_MAX)
     if not 1 <= command.at_once <= LIVE_RUNS_PER_JOB_MAX:
         return refuse(state.index, Refusal.INVALID, "number_range", "at_once", 1, LIVE_RUNS_PER_JOB_MAX)
     if is_leaderless(job.definition):

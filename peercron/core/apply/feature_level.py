@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from peercron.core.apply.earlier_repairs import adopt_repairs
 from peercron.core.apply.shared_state_history import LEVEL as CHANGES_LEVEL
 from peercron.core.apply.shared_state_history import forget_changes
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.repairs import REPAIRS_LEVEL
 
 
 def raise_level(state: ClusterState) -> None:
@@ -19,6 +21,8 @@ def raise_level(state: ClusterState) -> None:
         before, state.level = state.level, max(state.level, min(levels))
         if state.level > before:
             state.record_event("cluster", "level_raised", "", level=state.level)
+        if before < REPAIRS_LEVEL <= state.level:
+            adopt_repairs(state)
         if before < CHANGES_LEVEL:
             # Below CHANGES_LEVEL, the cluster records no changes of keys. So a watcher that resumes from an index of
             # that time must list the keys again.

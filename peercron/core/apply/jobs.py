@@ -9,6 +9,7 @@ from peercron.core.apply import ledger, placement_history, revisions
 from peercron.core.apply.alerts.edited_jobs import follow_former_steps, forget_alerts, move_alerts
 from peercron.core.apply.alerts.pings import forget_pings
 from peercron.core.apply.application_jobs.changes import note_change, note_deletion
+from peercron.core.apply.backfill_rows import forget_backfills
 from peercron.core.apply.calendars import after_edit, first_cursor_ms, unknown_calendar
 from peercron.core.apply.cluster_pause import end_of_pause_ms
 from peercron.core.apply.declaration import applies
@@ -29,6 +30,7 @@ from peercron.core.apply.runs import (
     end,
     live_runs_and_shards,
     overlap_obstacle,
+    update_turns,
     update_waiting_runs,
 )
 from peercron.core.apply.shards import shards_to_repeat
@@ -41,10 +43,12 @@ from peercron.core.model import params
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import JobMove
 from peercron.core.model.jobs import Cursor, Definition, Job
+from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.preconditions import PRECONDITIONS_LEVEL, is_expected
+from peercron.core.queries.admission import has_repairs, retry_of
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
@@ -271,8 +275,12 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
         return earlier
     cause = coded("cause_again", command.again) if command.again else ""
     run_id = ledger.run_id_of_request(job.uid, state.index)
+    is_repair = command.again and state.level >= REPAIRS_LEVEL
+    repair = retry_of(state, command.again, failed_only=command.failed_only) if is_repair else None
     flow = ALONE if command.alone else _rejoin_flow(state, job, command.again) if command.again else None
-    admit(state, job, run_id, slot_ms, manual=True, params=given, cause=cause, flow=flow, earlier=earlier)
+    admit(
+        state, job, run_id, slot_ms, manual=True, params=given, cause=cause, flow=flow, earlier=earlier, repair=repair
+    )
     if payload is not None:
         keep_payload(state, run_id, payload)
     if earlier and all(is_done for _, is_done in earlier) and run_id in state.runs:
@@ -298,7 +306,7 @@ def _rejoin_flow(state: ClusterState, job: Job, run_id: str) -> str | None:
     flow_id = flow_to_repeat(state, job, run_id)
     if not flow_id:
         return None
-    if overlap_obstacle(state, job):
+    if overlap_obstacle(state, job, is_retry=True):
         return ""
     reopen_step(state, flow_id, job)
     return flow_id
@@ -412,6 +420,7 @@ def _delete(state: ClusterState, job: Job) -> None:
     _forget_key(state, job)
     forget_pings(state, job.uid)
     revisions.forget_revisions(state, job.uid)
+    forget_backfills(state, job.uid)
     for run in live_runs(state, job.uid):
         cancel(state, run, coded("job_deleted", key))
     ledger.drop_oldest_deleted_jobs(state)
@@ -442,6 +451,8 @@ def _set_paused(state: ClusterState, job: Job, paused: bool) -> None:
     note_change(state, job)
     state.touch(job.uid)
     state.record_event("job", "paused" if paused else "resumed", job.key)
+    if has_repairs(state, job.uid):
+        update_turns(state, state.jobs[job.uid], granting=False)
 
 
 def _requested_changes(command: ApplyJobs, candidates: Iterable[Job]) -> tuple[dict[str, Definition], list[Job]]:

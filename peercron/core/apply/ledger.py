@@ -7,6 +7,7 @@ from itertools import islice
 
 from peercron.core.apply.alerts.outcomes import note_run, note_skipped_slot
 from peercron.core.apply.alerts.problems import note_missed_slot
+from peercron.core.apply.backfill_rows import note_slot
 from peercron.core.apply.incoming_payloads import drop_payloads
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import (
@@ -18,6 +19,7 @@ from peercron.core.limits import (
 )
 from peercron.core.model.flows import End
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState
+from peercron.core.queries.admission import result_of
 from peercron.core.queries.history_rows import row_of_entry, row_of_run
 from peercron.core.queries.packed_runs import is_of, pack_entry, pack_run
 from peercron.core.reasons import coded, stored
@@ -103,6 +105,8 @@ def record_run(state: ClusterState, run: Run) -> None:
         revision_number=run.revision_number,
     )
     note_run(state, run, entry)
+    if not run.flow:
+        note_slot(state, run.id, run.state)
     _record(state, run.job_uid, entry)
     if state.unwritten is not None:
         state.unwritten.append(row_of_run(state, run))
@@ -114,10 +118,21 @@ def record_run(state: ClusterState, run: Run) -> None:
         ended = ended[1:]
     state.ended_runs[run.job_uid] = ended
     drop_payloads(state, run.job_uid, before[: len(before) + 1 - len(ended)])
-    if run.flow or (run.job_key in state.followers and state.job_uids.get(run.job_key) == run.job_uid):
+    if run.state is RunState.SKIPPED:
+        _pass_on_success(state, run)
+    elif run.flow or (run.job_key in state.followers and state.job_uids.get(run.job_key) == run.job_uid):
         successes = [attempt for attempt in run.tries if attempt.state is AttemptState.SUCCEEDED]
         result = successes[-1].result if successes and run.state is RunState.SUCCEEDED else ""
         state.ended.append(End(run.job_key, run.id, run.slot_ms, run.state, run.flow, True, run.reason, result))
+
+
+def _pass_on_success(state: ClusterState, run: Run) -> None:
+    """Let the success for which a run was skipped take its place in the flow, so that the later steps go on."""
+    if run.flow in state.flows:
+        result = result_of(state, state.jobs[run.job_uid], run.done_by)
+        state.ended.append(
+            End(run.job_key, run.done_by, run.slot_ms, RunState.SUCCEEDED, run.flow, True, run.reason, result)
+        )
 
 
 def entries_kept(state: ClusterState) -> int:

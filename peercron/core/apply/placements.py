@@ -6,13 +6,14 @@ from peercron.core import placement
 from peercron.core.apply.attempt_grants import held_up, is_shared
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.pools import is_missing_in_pool_queue
-from peercron.core.apply.runs import advance, end, place, settle, shard_waits_for, start, turn_has_come
+from peercron.core.apply.runs import advance, end, place, settle, shard_waits_for, start
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.runs import PlaceRun
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
+from peercron.core.queries.admission import turn_has_come
 from peercron.core.queries.capacity import ROOM_LEVEL, awaited_members
 from peercron.core.queries.counted_shards import COUNTS_LEVEL
 from peercron.core.queries.locks import blocks_free_lock, must_join_lock_queue

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from itertools import islice
+from itertools import islice, takewhile
 
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
@@ -52,9 +52,22 @@ def join_pool_queue(state: ClusterState, run: Run) -> None:
     """Put the run into its pool's queue if it waits for the pool. Otherwise remove it from the queue."""
     job = state.jobs[run.job_uid]
     if not (start_delay(state, job, run) or job_full(state, job, run)) and pool_full(state, job, run):
-        state.pool_lines.setdefault(job.definition.pool, {}).setdefault(run.id, state.index)
+        queue = state.pool_lines.setdefault(job.definition.pool, {})
+        if run.id not in queue:
+            _join_before_repairs(state, queue, run)
     else:
         leave_pool_queue(state, run)
+
+
+def _join_before_repairs(state: ClusterState, queue: dict[str, int], run: Run) -> None:
+    """Append the run to the queue. Unless it is a repair, it passes the repairs at the end that have not begun."""
+    last = takewhile(lambda run_id: state.runs[run_id].is_repair and not state.runs[run_id].attempts, reversed(queue))
+    repairs = [] if run.is_repair else [*last]
+    queue[run.id] = state.index
+    for run_id in reversed(repairs):
+        queue[run_id] = queue.pop(run_id)
+    if repairs:
+        notify_pool_queue(state, state.jobs[run.job_uid].definition.pool)
 
 
 def is_missing_in_pool_queue(state: ClusterState, job: Job, run: Run) -> bool:

@@ -21,13 +21,14 @@ could start then wait in `unplaced`, and the planner proposes a PlaceRun for eac
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from itertools import islice
 
 from peercron.core import placement
 from peercron.core.apply import ledger, placement_history, shards
 from peercron.core.apply.attempt_grants import NEXT_GRANT, SHARED_LEVEL, grant, held_up, is_shared, record_step, wait
 from peercron.core.apply.declaration import applies
-from peercron.core.apply.flows.lifecycle import add_run, begin_flow, has_begun, waits_for_flow
+from peercron.core.apply.flows.lifecycle import add_run, begin_flow, mark_as_repair, order_flows
 from peercron.core.apply.flows.results import reason_of_success
 from peercron.core.apply.job_locks import leave_lock_queue
 from peercron.core.apply.modes.queue import put_item_for_run
@@ -44,6 +45,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.params import Params, merged
 from peercron.core.model.policies import Mode, Overlap
+from peercron.core.model.repairs import REPAIRS_LEVEL, Repair
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
 from peercron.core.placement import Choice
 from peercron.core.placement.edited_jobs import keeps_own_hosts, lost_checks
@@ -60,6 +62,22 @@ from peercron.core.placement.shard_actions import (
     in_window,
     live_shards,
     shard_id,
+)
+from peercron.core.queries.admission import (
+    WAITS_FOR_FLOWS,
+    WAITS_FOR_RESUME,
+    has_begun,
+    has_repairs,
+    is_same_work,
+    is_scheduled,
+    is_under_way,
+    next_run,
+    runs_in_turn,
+    success_of,
+    turn_has_come,
+    unblocked_runs,
+    waits_for_flow,
+    waits_for_resume,
 )
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.capacity import has_room_for, node_full, room_on
@@ -87,19 +105,26 @@ def admit(
     member: str = "",
     flow: str | None = None,
     earlier: tuple[tuple[str, bool], ...] = (),
+    repair: Repair | None = None,
+    is_rerun: bool = False,
 ) -> bool:
     """Apply the overlap policy to a slot. Returns True if the slot gets a run, or False if it is recorded as skipped.
 
     `granting`: False leaves the start of the new run to a later command. A command can start only one attempt, so pass
     False if the current command might have to start a different run.
-    `flow`: see `enqueue`. `earlier`: see `Run.earlier`.
+    `flow`, `repair`, `is_rerun`: see `enqueue`. `earlier`: see `Run.earlier`.
     """
     assert run_id not in state.runs, "a slot gets at most one run"
     policy = job.definition.flow.overlap if flow is None and state.level >= ledger.FLOWS_LEVEL else None
-    why_not = _make_way(state, job, run_id) if policy is None else _make_way_for_flow(state, job, policy, run_id)
+    if policy is None:
+        why_not = _make_way(state, job, run_id, is_retry=repair is not None)
+    else:
+        why_not = _make_way_for_flow(state, job, policy, run_id, is_retry=repair is not None)
     if why_not:
         ledger.record_slot(state, job.uid, run_id, slot_ms, RunState.SKIPPED, why_not, manual=manual, flow=flow or "")
         return False
+    flows = state.live_flows.get(job.uid, ()) if policy in (Overlap.FORBID, Overlap.REPLACE) else ()
+    waits = repair is not None or any(each in state.repair_flows and not state.flows[each].cancelled for each in flows)
     enqueue(
         *(state, job, run_id, slot_ms),
         manual=manual,
@@ -108,51 +133,82 @@ def admit(
         granting=granting,
         member=member,
         flow=flow,
+        at_once=int(waits and bool(flows)),
         earlier=earlier,
+        repair=repair,
+        is_rerun=is_rerun,
     )
     return True
 
 
-def _make_way(state: ClusterState, job: Job, run_id: str) -> str:
+def _make_way(state: ClusterState, job: Job, run_id: str, *, is_retry: bool) -> str:
     """Apply the overlap policy to the live runs of the job. With overlap = replace, this cancels them.
+
+    A retry cancels none, and a repair that has not begun is never cancelled: they wait.
 
     Returns why the new run must be skipped, or "" if it can be created.
     """
-    why_not = overlap_obstacle(state, job)
-    if not why_not and job.definition.overlap is Overlap.REPLACE:
+    why_not = overlap_obstacle(state, job, is_retry=is_retry)
+    if not why_not and job.definition.overlap is Overlap.REPLACE and not is_retry:
         for run in _overlapping_runs(state, job):
-            cancel(state, run, coded("replaced", run_id))
+            if not run.is_repair or is_under_way(run):
+                cancel(state, run, coded("replaced", run_id))
     return why_not
 
 
-def overlap_obstacle(state: ClusterState, job: Job) -> str:
+def overlap_obstacle(state: ClusterState, job: Job, *, is_retry: bool = False) -> str:
     """Return why the job's overlap policy would skip a new run, or "" if it would allow one. Changes nothing."""
     if job.uid not in state.live_runs:
         return ""
-    has_room = len(state.live_runs.get(job.uid, ())) < LIVE_RUNS_PER_JOB_MAX
-    if job.definition.overlap is Overlap.ALLOW and job.definition.mode is not Mode.QUEUE and has_room:
+    overlap, has_room = job.definition.overlap, len(state.live_runs[job.uid]) < LIVE_RUNS_PER_JOB_MAX
+    if overlap is Overlap.ALLOW and job.definition.mode is not Mode.QUEUE and has_room:
         return ""  # a shortcut: the code below looks at each live run, which takes time
     live = _overlapping_runs(state, job)
+    if not has_room and has_repairs(state, job.uid):
+        return _blocked_by(overlap, live_runs(state, job.uid))
+    if is_retry:
+        policy = _policy_for_retry(state, overlap)
+    else:
+        is_repairing = any(run.is_repair and is_under_way(run) for run in live)
+        live = [run for run in live if not run.is_repair]
+        policy = _policy_for_slot(overlap, is_held_up=is_repairing and not any(map(has_begun, live)))
     queued = sum(run.state is RunState.QUEUED for run in live)
-    decision = admission(job.definition.overlap, live=len(live), queued=queued)
+    decision = admission(policy, live=len(live), queued=queued)
     if decision is Admission.SKIP or (job.definition.mode is Mode.QUEUE and len(live) >= POSTED_RUNS_MAX):
-        return _blocked_by(job.definition.overlap, live)
+        return _blocked_by(overlap, live)
     return ""
+
+
+def _policy_for_retry(state: ClusterState, overlap: Overlap) -> Overlap:
+    return Overlap.QUEUE_ALL if overlap is Overlap.REPLACE and state.level >= REPAIRS_LEVEL else overlap
+
+
+def _policy_for_slot(overlap: Overlap, *, is_held_up: bool) -> Overlap:
+    """`is_held_up`: the earlier slots wait only because a repair is under way. So none of them is in the way."""
+    return Overlap.QUEUE_ALL if is_held_up and overlap in (Overlap.FORBID, Overlap.QUEUE_ONE) else overlap
 
 
 def _overlapping_runs(state: ClusterState, job: Job) -> list[Run]:
     """Return the live runs of the job that count for its overlap policy."""
-    live = [run for run in live_runs(state, job.uid) if not waits_for_flow(state, run)]
+    live = unblocked_runs(state, job)
     if job.definition.mode is Mode.QUEUE:
-        return [run for run in live if run.posted]  # only runs whose items the job itself put into the queue
+        return [run for run in live if run.posted or run.is_repair]  # not the runs for items of other senders
     return live
 
 
-def _make_way_for_flow(state: ClusterState, job: Job, policy: Overlap, run_id: str) -> str:
+def _make_way_for_flow(state: ClusterState, job: Job, policy: Overlap, run_id: str, *, is_retry: bool) -> str:
     """Apply the job's `flow.overlap` to its live flows. Returns why a new flow cannot begin, or "" if it can."""
-    live = state.live_flows.get(job.uid, ())
-    queued = sum(1 for flow_id in live if flow_id in state.runs and not has_begun(state.runs[flow_id]))
-    decision = admission(policy, live=len(live), queued=queued)
+    flows = state.live_flows.get(job.uid, ())
+    waiting = {flow_id for flow_id in flows if flow_id in state.runs and not has_begun(state.runs[flow_id])}
+    repairs = [flow_id for flow_id in flows if flow_id in state.repair_flows]
+    if is_retry:
+        live, applied = list(flows), _policy_for_retry(state, policy)
+    elif policy is Overlap.REPLACE:
+        live, applied = [flow_id for flow_id in flows if flow_id not in repairs or flow_id not in waiting], policy
+    else:
+        live = [flow_id for flow_id in flows if flow_id not in repairs]
+        applied = _policy_for_slot(policy, is_held_up=not waiting.issuperset(repairs) and waiting.issuperset(live))
+    decision = admission(applied, live=len(live), queued=len(waiting.intersection(live)))
     if decision is Admission.SKIP:
         return coded("flow_overlap", live[0], policy.value, len(live))
     if decision is Admission.REPLACE:
@@ -186,11 +242,14 @@ def enqueue(
     flow: str | None = None,
     at_once: int = 0,
     earlier: tuple[tuple[str, bool], ...] = (),
+    repair: Repair | None = None,
+    is_rerun: bool = False,
 ) -> None:
     """Create a run behind the other live runs of the job, and start it if nothing holds it up.
 
     `flow`: the flow to which the run belongs. If None, the run begins a new flow if its job needs one. `at_once`: see
-    `begin_flow`.
+    `begin_flow`. `repair`: the request for the run and its flow. A step of a flow that is a repair needs none.
+    `is_rerun`: the step's `require` asks for this run, whether or not its slot has succeeded.
     """
     live = state.live_runs.get(job.uid, ())
     run = Run(
@@ -204,15 +263,35 @@ def enqueue(
         flow=begin_flow(state, job, run_id, slot_ms, params, at_once=at_once) if flow is None else flow,
         earlier=earlier,
     )
+    if state.level >= REPAIRS_LEVEL:
+        run = _with_admission(state, run, repair, is_rerun=is_rerun)
     if waits_for_flow(state, run):
-        run = replace(run, reason=stored(state.level, coded("waits_for_flows")))
+        run = replace(run, reason=stored(state.level, WAITS_FOR_FLOWS))
     if is_application_job(job):  # for example, a flow is retried from its first step
-        begin(state, job, run, granting=False)
+        begin(state, job, replace(run, is_repair=False, done_by=""), granting=False)
         end(state, state.runs[run.id], RunState.CANCELLED, coded("runs_in_application", job.key))
-    elif job.definition.mode is Mode.QUEUE:
+    elif job.definition.mode is Mode.QUEUE and not run.is_repair:  # a repair gets its item when its turn comes
         _begin_with_item(state, job, run)
     else:
         begin(state, job, run, granting=granting)
+
+
+def _with_admission(state: ClusterState, run: Run, repair: Repair | None, *, is_rerun: bool) -> Run:
+    """Return a new run with the fields that `queries.admission` reads.
+
+    A backfill can be faster than the leader. The scheduled run then counts as a repair, so that it yields to that one.
+    """
+    if repair is not None:
+        mark_as_repair(state, run.flow, repair)
+    elif (repair := state.repair_flows.get(run.flow)) is None:
+        if is_rerun or not is_scheduled(run):
+            return run
+        has_twin = any(each.is_repair and is_same_work(each, run) for each in live_runs(state, run.job_uid))
+        if not has_twin and not success_of(state, run):
+            return run
+        repair = Repair()
+    run = replace(run, is_repair=True, is_forced=repair.is_forced or is_rerun, origin=repair.origin)
+    return run if run.is_forced else replace(run, done_by=success_of(state, run))
 
 
 def _begin_with_item(state: ClusterState, job: Job, run: Run) -> None:
@@ -220,6 +299,10 @@ def _begin_with_item(state: ClusterState, job: Job, run: Run) -> None:
     delay_ms = max(0, run.not_before_ms - state.now_ms)
     run = replace(run, posted=job.definition.queue, not_before_ms=0)
     begin(state, job, run)
+    _post(state, job, run, delay_ms=delay_ms)
+
+
+def _post(state: ClusterState, job: Job, run: Run, *, delay_ms: int) -> None:
     problem = put_item_for_run(state, job, run, delay_ms=delay_ms)
     if problem:
         end(state, state.runs[run.id], RunState.FAILED, problem)
@@ -236,7 +319,9 @@ def begin(state: ClusterState, job: Job, run: Run, *, granting: bool = True) -> 
     by = words(run.cause) or ("hand" if run.manual else "schedule")
     state.record_event("run", "created", run.job_key, run=run.id, by=by, flow=_flow_of(run))
     state.live_runs[job.uid] = (*state.live_runs.get(job.uid, ()), run.id)
-    if granting:
+    if has_repairs(state, job.uid):
+        update_turns(state, job, granting=granting)
+    elif granting:
         take_turn(state, job, run)
     elif turn_has_come(state, job, run):
         wait(state, run, NEXT_GRANT)
@@ -265,29 +350,61 @@ def _blocked_by(overlap: Overlap, live: list[Run]) -> str:
     return coded(code, blocker.id, overlap.value, len(live))
 
 
-def turn_has_come(state: ClusterState, job: Job, run: Run) -> bool:
-    """Return whether it is the run's turn.
+def update_turns(state: ClusterState, job: Job, *, granting: bool = True) -> None:
+    """In a job with repairs, skip the runs whose slot has succeeded, and decide again which runs may start.
 
-    Returns False while the run waits for an earlier run or flow of its job, or while its item waits in a message queue.
-
-    With overlap = allow, earlier runs do not matter.
+    `granting`: see `admit`.
     """
-    if waits_in_queue(run) or waits_for_flow(state, run):
-        return False
-    return bool(run.delivery) or job.definition.overlap is Overlap.ALLOW or next_run(state, job.uid) == run.id
+    order_flows(state, job)
+    for run in unblocked_runs(state, job):
+        if run.done_by and not is_under_way(run):
+            end(state, run, RunState.SKIPPED, coded("done_by", run.done_by))
+    in_turn = runs_in_turn(state, job)
+    _hold_back(state, job, in_turn)
+    offered = set[str]()
+    while new := [run_id for run_id in in_turn if run_id not in offered and _needs_turn(state, run_id)]:
+        offered.update(new)
+        for run_id in filter(partial(_needs_turn, state), new):
+            run = state.runs[run_id]
+            if job.definition.mode is Mode.QUEUE and run.is_repair and not is_under_way(run):
+                _post(state, job, run, delay_ms=0)
+            elif granting:
+                take_turn(state, job, run)
+            else:
+                wait(state, run, NEXT_GRANT)
+        in_turn = runs_in_turn(state, job)
+    state.touch(job.uid)
 
 
-def next_run(state: ClusterState, job_uid: str) -> str:
-    """Return the id of the job's live run whose turn it is, or "" if all its live runs wait for earlier flows.
+def _needs_turn(state: ClusterState, run_id: str) -> bool:
+    run = state.runs.get(run_id)
+    return run is not None and run.state is RunState.QUEUED and run_id not in state.unplaced and not waits_in_queue(run)
 
-    A run that has begun or waits for a node keeps its turn. If there is no such run, it is the turn of the first run
-    that does not wait for an earlier flow.
-    """
-    live = state.live_runs[job_uid]
-    if job_uid not in state.live_flows:
-        return live[0]
-    begun = next((run_id for run_id in live if run_id in state.unplaced or has_begun(state.runs[run_id])), "")
-    return begun or next((run_id for run_id in live if not waits_for_flow(state, state.runs[run_id])), "")
+
+def _hold_back(state: ClusterState, job: Job, in_turn: list[str]) -> None:
+    """Take the job's other waiting runs out of all queues, and record why they wait."""
+    behind = coded("waits_for_run", in_turn[0]) if in_turn else WAITS_FOR_FLOWS
+    for run in live_runs(state, job.uid):
+        if run.state is not RunState.QUEUED or run.id in in_turn or (run.delivery and not waits_for_flow(state, run)):
+            continue
+        if run.id in state.unplaced:
+            _leave_queues(state, run)
+        reason = WAITS_FOR_FLOWS if waits_for_flow(state, run) else behind
+        reason = WAITS_FOR_RESUME if waits_for_resume(job, run) else reason
+        if run.reason != reason and not is_under_way(run):
+            state.runs[run.id] = replace(run, reason=stored(state.level, reason))
+
+
+def _leave_queues(state: ClusterState, run: Run) -> None:
+    stop_waiting(state, run.id)
+    leave_pool_queue(state, run)
+    leave_lock_queue(state, run)
+
+
+def _pass_turn(state: ClusterState, job: Job, run: Run) -> None:
+    """With overlap = allow, give the next repair its turn after this run has begun."""
+    if job.definition.overlap is Overlap.ALLOW and not run.parent and has_repairs(state, job.uid):
+        update_turns(state, job, granting=False)
 
 
 def take_turn(state: ClusterState, job: Job, run: Run) -> None:
@@ -344,6 +461,7 @@ def start(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> 
     grant(state, job, run, member, why)
     if not run.parent and not keeps_own_hosts(state, job, run):
         placement_history.remember(state, job, member)
+    _pass_turn(state, job, run)
 
 
 def _start_shards(state: ClusterState, job: Job, run: Run) -> None:
@@ -362,6 +480,7 @@ def _start_shards(state: ClusterState, job: Job, run: Run) -> None:
             state.touch(job.uid)
         else:
             settle(state, begun)
+        _pass_turn(state, job, run)
     else:
         wait(state, run, placement.no_node(definition))
 
@@ -496,6 +615,9 @@ def advance(state: ClusterState, job_uid: str) -> None:
     job, live = state.jobs.get(job_uid), state.live_runs.get(job_uid)
     if job is None or live is None:
         return
+    if has_repairs(state, job_uid):
+        update_turns(state, job)
+        return
     first = state.runs.get(next_run(state, job_uid))
     if first is not None and first.state is RunState.QUEUED and first.id not in state.unplaced:
         take_turn(state, job, first)
@@ -504,6 +626,9 @@ def advance(state: ClusterState, job_uid: str) -> None:
 def begin_waiting_flows(state: ClusterState, job_uid: str) -> None:
     """After a flow of the job has ended, start the first runs of the flows that waited for its end."""
     job = state.jobs.get(job_uid)
+    if job is not None and has_repairs(state, job_uid):
+        update_turns(state, job)
+        return
     for flow_id in state.live_flows.get(job_uid, ()):
         run = state.runs.get(flow_id)
         if job is not None and run is not None and run.state is RunState.QUEUED and run.id not in state.unplaced:
@@ -516,15 +641,16 @@ def update_waiting_runs(state: ClusterState, job: Job) -> None:
 
     Call this after a change of the job's overlap policy, or after a run has moved into or out of a message queue.
     """
+    if has_repairs(state, job.uid):
+        update_turns(state, job, granting=False)
+        return
     for run in live_runs(state, job.uid):
         if run.state is not RunState.QUEUED:
             continue
         if turn_has_come(state, job, run):
             state.unplaced.setdefault(run.id, state.index)
         else:
-            stop_waiting(state, run.id)
-            leave_pool_queue(state, run)
-            leave_lock_queue(state, run)
+            _leave_queues(state, run)
 
 
 def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: str = "") -> None:
@@ -548,9 +674,7 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: s
     )
     del state.runs[run.id]
     settle_item_of_run(state, run, outcome, reason, result)
-    stop_waiting(state, run.id)
-    leave_pool_queue(state, run)
-    leave_lock_queue(state, run)
+    _leave_queues(state, run)
     state.touch_run(run)
     record_step(state, run, outcome.value, reason=reason, flow=_flow_of(run))
     if run.parent:
@@ -560,12 +684,21 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: s
     others = tuple(run_id for run_id in state.live_runs[run.job_uid] if run_id != run.id)
     if others:
         state.live_runs[run.job_uid] = others
+        if outcome is RunState.SUCCEEDED:
+            _mark_as_done(state, run)
     else:
         del state.live_runs[run.job_uid]
     ledger.record_run(state, ended)
     state.touch(run.job_uid)
     if run.job_uid in state.deleted_jobs:
         ledger.drop_oldest_deleted_jobs(state)
+
+
+def _mark_as_done(state: ClusterState, success: Run) -> None:
+    """Tell the repairs that wait for the slot of a success that their work is done."""
+    for run in live_runs(state, success.job_uid):
+        if run.is_repair and not (run.is_forced or is_under_way(run)) and is_same_work(run, success):
+            state.runs[run.id] = replace(run, done_by=success.id)
 
 
 def cancel(state: ClusterState, run: Run, reason: str) -> None:

@@ -19,6 +19,7 @@ from peercron.core.apply.alerts.problems import end_replaced_problems
 from peercron.core.apply.application_jobs.claims import lose_claimed_runs
 from peercron.core.apply.attempts import lose_attempt
 from peercron.core.apply.declaration import applies
+from peercron.core.apply.earlier_repairs import adopt_repairs
 from peercron.core.apply.flows.downstream_jobs import notify_followers
 from peercron.core.apply.locks import drop_waiters_of_member
 from peercron.core.apply.raft_configuration import begin_generation, remember_names
@@ -34,6 +35,7 @@ from peercron.core.limits import (
     RESTORE_PARTS_MAX,
 )
 from peercron.core.model.alerts import OF_JOBS, Problem
+from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.queries.runs import live_runs
 from peercron.core.reasons import CODES_LEVEL, coded
@@ -168,7 +170,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     Each job continues at its cursor in the snapshot, so its misfire policy decides about the slots since the snapshot.
     All changes are made in `restored` first, so `state` stays unchanged if one of them raises an exception.
     """
-    tokens = state.tokens or restored.tokens
+    tokens, is_older = state.tokens or restored.tokens, restored.level < REPAIRS_LEVEL <= state.level
     names = restored.former_names | {member_id: member.info.name for member_id, member in restored.members.items()}
     for name in KEPT - GROWING:
         setattr(restored, name, getattr(state, name))
@@ -180,6 +182,8 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     restored.index = max(state.index, restored.index + 1)
     begin_generation(restored, max(state.generation, restored.generation) + 1)
     restored.roster_revision = restored.index
+    if is_older:
+        adopt_repairs(restored)
     _release_old_cluster(restored)
     of_jobs = {name: problem for name, problem in restored.problems.items() if problem.kind in OF_JOBS}
     restored.problems = of_jobs | _problems_of_cluster(state)

@@ -47,6 +47,15 @@ class Backfill(Command):
     #: The index of the state at which the proposing node found that the flows of these slots had not succeeded. Only
     #: newer runs can then rule a slot out. 0: the slots were not judged, so the job's own ledger decides.
     judged_index: int = since(4, default=0)
+    #: Steps of these slots whose success the ledger has dropped, each as (slot, run id). They do not run again.
+    old_successes: tuple[tuple[int, str], ...] = since(5, default=())
+
+
+@command("cancel_backfill", since=5)
+class CancelBackfill(Command):
+    """Cancel the live runs and flows of a backfill."""
+
+    backfill_id: str
 
 
 @command("retry_flow", since=3)

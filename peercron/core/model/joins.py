@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from peercron.core.model.runs import RunState
+from peercron.core.stored_format import since
 
 #: From this feature level on, joins pair by night. Below it, the rules of `model.dependencies` apply.
 NIGHTS_LEVEL: Final = 4
@@ -42,6 +43,9 @@ class UpstreamEnd:
     unscheduled: bool = False
     #: False: the leader need not look at this end. It only stays in case a later end needs a partner.
     is_new: bool = True
+    #: As in `model.runs.Run`. The join's run inherits them.
+    is_repair: bool = since(5, default=False)
+    is_forced: bool = since(5, default=False)
 
     @property
     def is_well(self) -> bool:

@@ -179,6 +179,15 @@ class Run:
     earlier: tuple[tuple[str, bool], ...] = since(4, default=())
     #: Number of the job's revision with which the run began. 0: unknown, or the run has not begun.
     revision_number: int = since(4, default=0)
+    #: True: a backfill or a retry has asked for the run or its flow, or for its slot before it came due. See
+    #: `queries.admission`.
+    is_repair: bool = since(5, default=False)
+    #: True: the run does its work although its slot has succeeded, because the request said so.
+    is_forced: bool = since(5, default=False)
+    #: For a repair of an event or of `job run`: the id of that first run. Several of them can have the same `slot_ms`.
+    origin: str = since(5, default="")
+    #: Id of a run that has succeeded for the same slot. This run then never starts, and ends as skipped.
+    done_by: str = since(5, default="")
 
     @property
     def is_pinned_shard(self) -> bool:

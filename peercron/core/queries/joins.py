@@ -15,7 +15,7 @@ from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot
-from peercron.core.queries.packed_runs import is_skipped_request, slot_ms_of, unpack_entry
+from peercron.core.queries.packed_runs import is_silent, slot_ms_of, unpack_entry
 from peercron.core.queries.runs import find_entry
 
 
@@ -86,6 +86,8 @@ def end_of_step(state: ClusterState, flow: Flow, steps: dict[str, Step], key: st
         results=tuple(results.items()),
         beside=flow.beside,
         unscheduled=is_unscheduled(state, key, flow.id, flow.slot_ms, flow.created_ms),
+        is_repair=flow.id in state.repair_flows,
+        is_forced=flow.id in state.repair_flows and state.repair_flows[flow.id].is_forced,
     )
 
 
@@ -109,7 +111,7 @@ class _Outcomes(Mapping[int, LedgerEntry]):
 
     def __init__(self, job_uid: str, packed: tuple[bytes, ...]) -> None:
         self._job_uid = job_uid
-        self._packed = {slot_ms_of(each): each for each in packed if not is_skipped_request(each)}
+        self._packed = {slot_ms_of(each): each for each in packed if not is_silent(each)}
 
     def __getitem__(self, slot_ms: int) -> LedgerEntry:
         return unpack_entry(self._job_uid, self._packed[slot_ms])
@@ -125,7 +127,7 @@ class _Outcomes(Mapping[int, LedgerEntry]):
 
 
 def outcomes_by_slot(state: ClusterState, key: str) -> Mapping[int, LedgerEntry]:
-    """Return slot -> the job's newest ledger entry. A request that was skipped says nothing about its slot."""
+    """Return slot -> the job's newest ledger entry. See `is_silent` for the entries that do not count."""
     uid = state.job_uids[key]
     return _Outcomes(uid, state.ledger.get(uid, ()))
 

@@ -188,9 +188,12 @@ def quoted_outcome(packed: bytes) -> bytes:
     return packed.split(b",", 3)[2]
 
 
-def is_skipped_request(packed: bytes) -> bool:
-    """Return whether a packed ledger entry is that of a manual run that was skipped. This does not unpack the entry."""
-    return packed.startswith(b'["m') and has_outcome(packed, RunState.SKIPPED)
+def is_silent(packed: bytes) -> bool:
+    """Return whether a packed ledger entry says nothing new about its slot. This does not unpack the entry.
+
+    That holds for a skipped request, and for a run that was skipped because its slot had succeeded.
+    """
+    return (packed.startswith(b'["m') or b"done_by" in packed) and has_outcome(packed, RunState.SKIPPED)
 
 
 def slot_ms_of(packed: bytes) -> int:

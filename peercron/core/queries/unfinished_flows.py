@@ -13,7 +13,7 @@ from peercron.core.queries.next_flow_steps import origin
 from peercron.core.reasons import first_code, parts_of
 
 _NOT_DUE: Final = frozenset(
-    {"step_not_needed", "calendar_excluded", "calendar_not_included", "calendar_had_turn", "partner_too_new"}
+    {"step_not_needed", "calendar_excluded", "calendar_not_included", "calendar_had_turn", "partner_too_new", "done_by"}
 )
 _STOPPED: Final = frozenset(
     {

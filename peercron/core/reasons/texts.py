@@ -34,6 +34,8 @@ TEXTS: Final[dict[str, str]] = {
     # Why a run waits.
     "waits_for_run": "waits for run {0}",
     "waits_for_flows": "waits until earlier flows of the job have ended",
+    "waits_for_resume": "waits until its job is resumed",
+    "done_by": "run {0} has already succeeded for this slot",
     "waits_for_grant": "waits for the leader to choose a node",
     "job_full": "{0:attempt of the job is|attempts of the job are} already running (concurrency.per_job)",
     "node_full": "{0:attempt of the job is|attempts of the job are} already running on the node (concurrency.per_node)",
@@ -381,6 +383,8 @@ TEXTS: Final[dict[str, str]] = {
     # Jobs.
     "no_job": "there is no job {0}",
     "backfill_limit": "cannot add {0:run|runs}: the job already has {1:waiting run|waiting runs}, and the limit is {2}",
+    "backfill_ended": "backfill {0} has already ended",
+    "no_backfill": "no backfill {0}",
     "backfill_slots": "slots: must be non-empty, ascending and in the past",
     "backfill_slots_max": "slots: {0} given, at most {1} are allowed",
     "slices_run_by_nodes": "job {0} cannot be run by hand: each node starts it by itself, in its own time slices",

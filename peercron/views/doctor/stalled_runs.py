@@ -6,11 +6,12 @@ from typing import Final
 
 from peercron.core import placement
 from peercron.core.apply.attempt_grants import HURDLES, NEXT_GRANT, is_shared
-from peercron.core.apply.runs import shard_waits_for, turn_has_come
+from peercron.core.apply.runs import shard_waits_for
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.shard_actions import shard_problem
+from peercron.core.queries.admission import turn_has_come
 from peercron.core.struct_rows import replace
 from peercron.units import span
 from peercron.views.capacity_shortages import due_ms

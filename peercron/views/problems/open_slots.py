@@ -13,7 +13,7 @@ from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.event_statistics import label_for
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LedgerEntry, RunState
-from peercron.core.queries.packed_runs import decided_ms_of, is_skipped_request, unpack_entry
+from peercron.core.queries.packed_runs import decided_ms_of, is_silent, unpack_entry
 from peercron.core.queries.slot_outcomes import live_slots
 from peercron.views.error_lines import FAILURES
 
@@ -50,7 +50,7 @@ def recent_slots(state: ClusterState, job: Job, since_ms: int) -> Slots:
     for packed in reversed(state.ledger.get(job.uid, ())):
         if has_passed_success and decided_ms_of(packed) < since_ms:
             break
-        if is_skipped_request(packed):
+        if is_silent(packed):
             continue
         entry = unpack_entry(job.uid, packed)
         slot_ms = entry.slot_ms

@@ -56,14 +56,6 @@ def test_slots_that_succeeded_or_are_running_are_skipped() -> None:
     assert done(state, Backfill("default/job", slots, force=True)).value == 3
 
 
-def test_the_overlap_policy_counts_backfilled_runs() -> None:
-    state = cluster("a")
-    put(state)
-    done(state, Backfill("default/job", PAST))
-    fired(state, NOW + SECOND)
-    assert [e.outcome.value for e in entries_of(state, job(state).uid)] == ["skipped"]
-
-
 @pytest.mark.parametrize("slots", [(), (NOW + 1,), (NOW, NOW), (NOW, NOW - 1)])
 def test_slots_must_be_past_and_ascending(slots: tuple[int, ...]) -> None:
     state = cluster("a")

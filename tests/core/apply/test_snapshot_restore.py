@@ -136,6 +136,7 @@ def test_every_table_is_either_restored_or_kept() -> None:
         *("done_keys", "followers", "joins", "pools", "pool_lines", "paused", "paused_through_ms", "calendars"),
         *("flows", "flow_steps", "live_flows", "ended_flows", "problems", "channels", "notices", "cluster_alerts"),
         *("silences", "pings", "start_pings", "failure_pings", "streaks", "nights", "upstream_ends", "pause_end_ms"),
+        *("repair_flows", "backfills"),
         *TABLES_OF_OLD_MEMBERS,
         *("locks", "lock_grants", "lock_waiters", "lock_requests", "lock_owners", "lock_waiting"),
         *("payloads", "payload_uploads", "payload_weight", "revisions", "revisions_weight"),

@@ -73,7 +73,7 @@ SAMPLES: tuple[Any, ...] = (
 ELSEWHERE = {
     "AdoptJobs", "ApplyJobs", "Backfill", "CancelFlow", "CancelRun", "DeleteCalendar", "DeleteChannel",
     "DeleteJob", "DeleteKey", "DeletePool",
-    "DeclareJob", "MoveJob",
+    "CancelBackfill", "DeclareJob", "MoveJob",
     "DeleteQueue", "FailBack", "ForsakeLock", "PurgeQueue", "PutJob", "ReleaseLock", "ReplayItems",
     "ResumeJob", "RetryFlow", "RevokeToken", "RollBackJob", "StageJobs", "Uninvite",
 }  # fmt: skip

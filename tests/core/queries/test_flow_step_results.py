@@ -75,7 +75,8 @@ def test_a_job_outside_all_flows_has_no_results() -> None:
 
 def test_a_step_that_is_repeated_alone_gets_the_earlier_results_of_its_own_night() -> None:
     state = chain()
-    run_id = night(state)
+    end(state, result='{"rows":5}')
+    run_id = end(state, AttemptState.FAILED)
     done(state, RunJob("default/extract"))
     night(state, rows=70)
     for _ in range(3):  # each retry repeats the retry before it

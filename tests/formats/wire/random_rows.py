@@ -78,6 +78,7 @@ from peercron.core.commands.runs import (
     AttemptReady,
     AttemptStarted,
     Backfill,
+    CancelBackfill,
     CancelFlow,
     CancelRun,
     Checkpoint,
@@ -355,4 +356,5 @@ COMMANDS: tuple[commands.Command, ...] = (
     ClaimRun("shop/report", 91, "5f3a", 1_000, 2_000, 3_000, True),
     FinishClaimedRun("12/2000", 91, AttemptState.FAILED, "KeyError: 7", "Traceback"),
     ExpireApplicationJob("12"),
+    CancelBackfill("12/m17"),
 )

@@ -28,6 +28,7 @@ from peercron.core.model.joins import NIGHTS_LEVEL, UpstreamEnd
 from peercron.core.model.policies import Overlap, Require
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
+from peercron.core.queries.admission import done_by
 from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.queries.jobs_of_flow import awaited, first_job, is_reachable, is_step, remaining_steps, steps_behind
 from peercron.core.queries.joins import end_of_step, is_join, is_unscheduled, job_of
@@ -195,21 +196,26 @@ def start_step(state: ClusterState, flow: Flow, job: Job, events: Counter[str]) 
         *(step.after if step is not None else ()),
         *[end.run_id for end in new_ends(require, step, before).values()],
     )
+    # These steps run for each failure, or for each further success before them. That is no repetition of their slot.
+    is_rerun = require is Require.ANY_FAILED or (
+        step is not None and not all(done_by(end.reason) for end in new_ends(require, step, before).values())
+    )
     begin_step(state, flow.id, job.key, Step(run_id, used, failed=decision.failed, needless=decision.needless))
     state.touch(job.uid)
     why_not = decision.why_not or _obstacle(state, flow, job)
     if why_not:
         ledger.record_slot(state, job.uid, run_id, flow.slot_ms, RunState.SKIPPED, why_not, flow=flow.id)
-    elif flow.beside:
-        enqueue(state, job, run_id, flow.slot_ms, params=flow.params, flow=flow.id)
+    elif flow.beside or flow.id in state.repair_flows:
+        enqueue(state, job, run_id, flow.slot_ms, params=flow.params, flow=flow.id, is_rerun=is_rerun)
     else:
-        admit(state, job, run_id, flow.slot_ms, params=flow.params, flow=flow.id)
+        admit(state, job, run_id, flow.slot_ms, params=flow.params, flow=flow.id, is_rerun=is_rerun)
 
 
 def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
     """Return why a step that is due cannot run, or "" if it can."""
     if flow.cancelled:
-        first, newest = state.jobs.get(flow.job_uid), state.live_flows[flow.job_uid][-1]
+        first, live = state.jobs.get(flow.job_uid), state.live_flows[flow.job_uid]
+        newest = next((each for each in reversed(live) if each not in state.repair_flows), flow.id)
         is_replaced = first is not None and first.definition.flow.overlap is Overlap.REPLACE and newest != flow.id
         return coded("replaced", newest) if is_replaced and state.level >= NIGHTS_LEVEL else coded("flow_cancelled")
     if job.paused or state.paused:

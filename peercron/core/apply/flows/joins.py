@@ -30,8 +30,10 @@ from peercron.core.model.flows import End, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import Night, UpstreamEnd
 from peercron.core.model.policies import Overlap, Require
+from peercron.core.model.repairs import REPAIRS_LEVEL, Repair
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
+from peercron.core.queries.admission import done_by
 from peercron.core.queries.joins import (
     end_of_entry,
     find_night,
@@ -131,7 +133,8 @@ def _run_after_success(state: ClusterState, job: Job, end: UpstreamEnd, events: 
     if end.state is RunState.SUCCEEDED and all(each.run_id != end.run_id for each in known.ends):
         others = [each for each in known.ends if each.job_key != end.job_key and each.job_key in job.definition.after]
         _store_night(state, job, replace(known, ends=(*others, end)))
-        _start(state, job, end.slot_ms, end.beside, events)
+        repair = Repair(is_forced=not done_by(end.reason)) if end.is_repair else None  # each new success counts
+        _start(state, job, end.slot_ms, end.beside, events, repair)
 
 
 def _pair_unscheduled(state: ClusterState, job: Job, end: UpstreamEnd, events: Counter[str]) -> bool:
@@ -253,7 +256,15 @@ def _update_night(
     else:
         is_repair = bool(before) or any(not end.unscheduled and "/m" in end.run_id for end in ends)
         at_once = int(is_repair or _follows_at_once(state, job, events))
-        _start(state, job, night.slot_ms, max(at_once, *[end.beside for end in ends]), events)
+        repair = _repair_of_night(state, job, [end for end in ends if end.job_key in changed], is_repair=is_repair)
+        _start(state, job, night.slot_ms, max(at_once, *[end.beside for end in ends]), events, repair)
+
+
+def _repair_of_night(state: ClusterState, job: Job, new_ends: list[UpstreamEnd], *, is_repair: bool) -> Repair | None:
+    """Return the repair of which the join's run is a part, or None. With any_failed, it runs for each failure."""
+    if state.level < REPAIRS_LEVEL or not (is_repair or any(end.is_repair for end in new_ends)):
+        return None
+    return Repair(job.definition.require is Require.ANY_FAILED or any(end.is_forced for end in new_ends))
 
 
 def _follows_at_once(state: ClusterState, job: Job, events: Counter[str]) -> bool:
@@ -286,19 +297,22 @@ def _lack(state: ClusterState, job: Job, ends: tuple[UpstreamEnd, ...]) -> str:
     return coded("no_unscheduled_partner", name)
 
 
-def _start(state: ClusterState, job: Job, slot_ms: int, at_once: int, events: Counter[str]) -> None:
+def _start(
+    state: ClusterState, job: Job, slot_ms: int, at_once: int, events: Counter[str], repair: Repair | None
+) -> None:
     """Create the join's run. With `at_once`, as in a backfill, it waits for its turn whatever its `overlap` says."""
     run_id = _new_run_id(state, job, events)
     if why_not := _pause(state, job):
         _skip(state, job, run_id, slot_ms, why_not)
-    elif not at_once:
+    elif not at_once and repair is None:
         if not admit(state, job, run_id, slot_ms) and job.key not in state.followers:
             entry = find_entry(state, run_id)
             note_end(state, End(job.key, run_id, slot_ms, RunState.SKIPPED, reason=entry.reason if entry else ""))
-    elif len(live_runs(state, job.uid)) > QUEUED_SLOTS_MAX:
+    elif sum(run.is_repair == (repair is not None) for run in live_runs(state, job.uid)) > QUEUED_SLOTS_MAX:
         _skip(state, job, run_id, slot_ms, coded("join_runs_max", QUEUED_SLOTS_MAX))
     else:
-        enqueue(state, job, run_id, slot_ms, flow=_reopen_skipped_flow(state, job, slot_ms) or None, at_once=at_once)
+        flow = _reopen_skipped_flow(state, job, slot_ms) or None
+        enqueue(state, job, run_id, slot_ms, flow=flow, at_once=at_once, repair=repair)
 
 
 def _reopen_skipped_flow(state: ClusterState, job: Job, slot_ms: int) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from peercron.core.apply.alerts.outcomes import note_flow
+from peercron.core.apply.backfill_rows import note_slot, outcome_of_flow
 from peercron.core.apply.flows.results import has_room_for_result
 from peercron.core.apply.ledger import FLOWS_LEVEL
 from peercron.core.cluster_state import ClusterState
@@ -14,7 +15,9 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.joins import NIGHTS_LEVEL
 from peercron.core.model.params import Params
 from peercron.core.model.policies import SIDE_BY_SIDE, Overlap
+from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import Run, RunState
+from peercron.core.queries.admission import is_under_way, waits_for_resume
 from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.joins import is_join
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot, has_flow, is_packed_flow, pack_flow
@@ -55,6 +58,8 @@ def adopt_live_runs(state: ClusterState, job: Job) -> None:
             state.runs[run_id] = replace(run, flow=flow_id)
             state.touch(run.job_uid)
             add_run(state, state.runs[run_id])
+            if run.is_repair:
+                mark_as_repair(state, flow_id, Repair(run.is_forced, run.origin))
 
 
 def add_run(state: ClusterState, run: Run) -> None:
@@ -102,6 +107,8 @@ def close_flow(state: ClusterState, flow: Flow) -> None:
     del state.flows[flow.id]
     steps = state.flow_steps.pop(flow.id, {})
     _drop_live(state, flow)
+    if state.repair_flows.pop(flow.id, None) is not None:
+        note_slot(state, flow.id, outcome_of_flow(steps))
     job = state.jobs.get(flow.job_uid)
     if job is None:
         if flow.job_uid not in state.live_flows:
@@ -174,18 +181,25 @@ def _drop_live(state: ClusterState, flow: Flow) -> None:
         del state.live_flows[flow.job_uid]
 
 
-def has_begun(run: Run) -> bool:
-    """Return whether the run is running, or waits for a further attempt."""
-    return run.state is RunState.RUNNING or bool(run.attempts or run.shards)
+def order_flows(state: ClusterState, job: Job) -> None:
+    """Sort the job's live flows: those that have begun, then those of slots, then repairs, then paused backfills.
 
-
-def waits_for_flow(state: ClusterState, run: Run) -> str:
-    """Return the id of an earlier flow that this run waits for, or an empty text.
-
-    Only the first run of a flow waits for earlier flows.
+    Flows that run side by side keep their places, or a job that always has a live flow would never get its repair.
     """
-    flow = state.flows.get(run.flow)
-    if flow is None or flow.id != run.id or not flow.beside or has_begun(run):
-        return ""
-    before = state.live_flows[flow.job_uid][: flow.beside]
-    return "" if run.id in before else before[-1]
+
+    def rank(flow_id: str) -> int:
+        run = state.runs.get(flow_id)
+        return 0 if run is None or is_under_way(run) else 1 + run.is_repair + waits_for_resume(job, run)
+
+    live = state.live_flows.get(job.uid, ())
+    is_exclusive = job.definition.flow.overlap not in (None, Overlap.ALLOW)
+    moving = {flow_id: rank(flow_id) for flow_id in live if is_exclusive or state.flows[flow_id].beside}
+    if moving:
+        in_order = iter(sorted(moving, key=moving.__getitem__))
+        state.live_flows[job.uid] = tuple([next(in_order) if flow_id in moving else flow_id for flow_id in live])
+
+
+def mark_as_repair(state: ClusterState, flow_id: str, repair: Repair) -> None:
+    """Let the further steps of a live flow be repairs. A forced flow stays so until it ends."""
+    if flow_id in state.flows and not state.repair_flows.get(flow_id, Repair()).is_forced:
+        state.repair_flows[flow_id] = repair

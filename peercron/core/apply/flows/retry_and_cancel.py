@@ -7,12 +7,15 @@ from collections import Counter
 from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.downstream_jobs import start_step
-from peercron.core.apply.flows.lifecycle import close_flow, forget_steps, reopen_flow
+from peercron.core.apply.flows.lifecycle import close_flow, forget_steps, mark_as_repair, reopen_flow
 from peercron.core.apply.runs import cancel_flow, enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.runs import CancelFlow, RetryFlow
+from peercron.core.model.repairs import REPAIRS_LEVEL, Repair
+from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
+from peercron.core.queries.admission import origin_of
 from peercron.core.queries.next_flow_steps import steps_to_retry, waits_for_repair
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
@@ -27,13 +30,17 @@ def retry_flow(state: ClusterState, command: RetryFlow) -> Verdict:
     """Run steps of a flow again, in the same flow and slot. Returns the number of these steps.
 
     If the command names a step, that step runs even if earlier steps failed, because the user may have repaired the
-    failure by hand.
+    failure by hand. A step whose slot has succeeded runs again only if the named step is such a success.
     """
     again = steps_of_retry(state, command)
     if isinstance(again, Refused):
         return again
     flow = reopen_flow(state, command.flow_id)
     assert flow is not None, "`steps_of_retry` refuses an unknown flow"
+    if state.level >= REPAIRS_LEVEL:
+        start = state.flow_steps[flow.id].get(command.start)
+        origin = origin_of(state, flow.id, slot_ms=flow.slot_ms, created_ms=flow.created_ms)
+        mark_as_repair(state, flow.id, Repair(start is not None and start.state is RunState.SUCCEEDED, origin))
     forget_steps(state, flow, again)
     events = Counter[str]()
     for key in again:

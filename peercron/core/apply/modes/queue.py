@@ -33,8 +33,11 @@ def put_item_for_run(state: ClusterState, job: Job, run: Run, *, delay_ms: int =
     key = job.definition.queue
     namespace, _, name = key.partition("/")
     group = "" if job.definition.overlap is Overlap.ALLOW else job.uid
+    priority = -1 if run.is_repair and not group else 0  # the items of slots go before those of repairs
     state.runs[run.id] = replace(run, posted=key)
-    item = enqueue(state, namespace, name, payload_of(run), key=run.id, group=group, delay_ms=delay_ms)
+    item = enqueue(
+        state, namespace, name, payload_of(run), key=run.id, priority=priority, group=group, delay_ms=delay_ms
+    )
     if isinstance(item, Refused):
         return coded("item_refused", key, item.detail)
     if item not in queue_index(state, key).items:

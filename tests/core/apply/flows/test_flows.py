@@ -358,7 +358,7 @@ def test_the_invariant_finds_a_step_of_a_queued_flow_that_does_not_wait(monkeypa
 
 
 def test_the_invariant_finds_a_step_of_another_flow_that_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(runs, "overlap_obstacle", lambda *_: "")
+    monkeypatch.setattr(runs, "overlap_obstacle", lambda *_, **__: "")
     assert overlaps_of_a_busy_step(FlowPolicy(), Overlap.FORBID)[1]
 
 
@@ -432,8 +432,8 @@ def test_the_overlap_policy_of_flows_does_not_hold_back_a_retry() -> None:
     assert [run.slot_ms for run in running(state, "clean_a")] == [TUESDAY]
 
 
-@pytest.mark.parametrize(("start", "outcome"), [("", "skipped"), ("default/clean_a", "queued")])
-def test_a_retry_waits_for_a_later_job_that_forbids_overlap_only_if_it_names_the_step(start: str, outcome: str) -> None:
+@pytest.mark.parametrize("start", ["", "default/clean_a"])
+def test_a_retry_waits_for_a_later_job_that_forbids_overlap(start: str) -> None:
     state = pipeline()
     add(state, "clean_a", "extract", overlap=Overlap.FORBID)
     begin(state, MONDAY)
@@ -442,7 +442,7 @@ def test_a_retry_waits_for_a_later_job_that_forbids_overlap_only_if_it_names_the
     end(state, "clean_b")
     done(state, RunJob("default/clean_a", alone=True))
     done(state, RetryFlow(monday.flow, start))
-    assert states(newest_flow(state))["clean_a"] == outcome
+    assert states(newest_flow(state))["clean_a"] == "queued"
 
 
 def test_a_retry_from_a_step_runs_it_although_an_earlier_step_failed() -> None:

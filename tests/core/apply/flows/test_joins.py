@@ -151,9 +151,9 @@ def test_a_join_after_a_join_keeps_the_night(start):
 
 @pytest.mark.parametrize(
     ("require", "days"),
-    [(Require.ALL_SUCCEEDED, [1, 0]), (Require.ALL_DONE, [0, 1, 0]), (Require.ANY_FAILED, [0])],
+    [(Require.ALL_SUCCEEDED, [1, 0]), (Require.ALL_DONE, [0, 1]), (Require.ANY_FAILED, [0])],
 )
-def test_each_requirement_is_judged_for_its_night_and_again_after_a_retry(start, require, days):
+def test_each_requirement_is_judged_for_its_night_and_a_retry_repeats_no_success(start, require, days):
     cluster = start(ORDERS, RATES, replace(INVOICE, require=require))
     cluster.fail("rates", rates_ms(0))
     cluster.run_until(MONDAY + DAY + NOON)

@@ -13,6 +13,7 @@ from random import Random
 
 import pytest
 
+from peercron.core.apply import runs
 from peercron.core.apply.flows import downstream_jobs, joins
 from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.jobs import PauseJob, PutJob, ResumeJob
@@ -67,7 +68,7 @@ class Model:
             self.jobs[f"s{n}"] = step(f"s{n}", after, require=dice.choice(REQUIRES), overlap=self._overlap())
         if dice.random() < 0.3:
             self.jobs["each"] = step("each", self.some_upstream_jobs(list(self.jobs)), require=Require.ANY_SUCCEEDED)
-        #: (job, night) for what a user has paused or cancelled, and for what was repeated although it had succeeded.
+        #: (job, night) for what a user has paused or cancelled, and for what a user has repeated by force.
         self.stopped, self.repeated = set(), set()
         #: Job -> the last night that an edit of `after` may have touched.
         self.edited = {}
@@ -170,8 +171,8 @@ class Week:
         self.paused ^= {name}
 
     def cancel(self, _):
-        if runs := list(self.cluster.state.runs.values()):
-            run = self.dice.choice(runs)
+        if live := list(self.cluster.state.runs.values()):
+            run = self.dice.choice(live)
             if run.flow in self.cluster.state.flows and self.dice.random() < 0.5:
                 self.model.stopped.add(self.place(self.cluster.state.flows[run.flow]))
                 self.cluster.must(CancelFlow(run.flow))
@@ -182,8 +183,6 @@ class Week:
     def retry(self, _):
         if rows := [row for row in self.cluster.rows() if row.outcome in ("failed", "missed")]:
             row = self.dice.choice(rows)
-            live = [self.place(run) for run in self.cluster.state.runs.values()]
-            self.model.repeated |= {self.place(row)} & {*self.succeeded(), *live}
             self.cluster.do(self.dice.choice((RetryFlow(row.flow), RunJob(row.job_key, again=row.run_id))))
 
     def backfill(self, night):
@@ -220,8 +219,6 @@ class Week:
         self.cluster.planner = Planner(self.cluster.state, leading_since_ms=self.cluster.now_ms)
 
     def follow_report(self, _):
-        # A retry does not know of a backfill of the same slot that still waits, so both run.
-        self.model.repeated |= {self.place(run) for run in self.cluster.state.runs.values() if run.manual}
         if lines := [line for line in self.cluster.report()["troubles"] if line["command"]]:
             self.cluster.type(self.dice.choice(lines)["command"])
 
@@ -290,7 +287,7 @@ class Week:
             if (not model.after(name) and name not in used) or ("hook" in model.before(name) and lacks_hook):
                 continue
             assert succeeded[name, night], f"{name} never ran in night {night}\n{self.story()}"
-            is_once = all(model.jobs[each].require is Require.ALL_SUCCEEDED for each in model.before(name))
+            is_once = all(model.jobs[each].require is not Require.ANY_FAILED for each in model.before(name))
             if is_once and not model.touches(twice, name, night):
                 assert succeeded[name, night] == 1, f"{name} ran twice in night {night}\n{self.story()}"
 
@@ -346,9 +343,12 @@ BROKEN = {
     ),
     "a join runs once in a night": (
         *(joins, "_start"),
-        lambda start: lambda state, job, slot_ms, _, events: [start(state, job, slot_ms, 1, events) for _ in range(2)],
+        lambda start: (
+            lambda state, job, slot_ms, _, events, __: [start(state, job, slot_ms, 1, events, None) for _ in range(2)]
+        ),
         "ran twice",
     ),
+    "a repair repeats no success": (runs, "success_of", lambda _: lambda *_: "", "ran twice"),
     "the report lists skipped steps": (
         unfinished_slots,
         "cause_of",

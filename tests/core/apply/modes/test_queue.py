@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 
 from peercron.core.apply import apply, queue_deliveries, queue_item_runs
-from peercron.core.apply import runs as run
 from peercron.core.apply.modes import queue as queue_mode
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal
@@ -36,6 +35,7 @@ from peercron.core.model.policies import Concurrency, Guarantee, Mode, Overlap, 
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger, QueueTrigger
 from peercron.core.planner.planner import Planner
+from peercron.core.queries import admission
 from peercron.core.queries import queue_item_runs as queue_rules
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.runs import entries_of, find_entry
@@ -466,7 +466,7 @@ def test_every_slot_has_one_item_and_one_outcome(seed: int) -> None:
 @pytest.mark.parametrize(
     ("place", "name", "broken"),
     [
-        (run, "waits_in_queue", lambda run: False),
+        (admission, "waits_in_queue", lambda run: False),
         (queue_deliveries, "remove_item_of_run", lambda state, run: None),
         (queue_item_runs, "posted_run", lambda state, key, item: None),
         (queue_mode, "payload_of", lambda run: b"x" * 10**7),

@@ -1,0 +1,65 @@
+"""Marks the repairs that are live when the cluster reaches REPAIRS_LEVEL, and records their backfills."""
+
+from __future__ import annotations
+
+from peercron.core.apply.flows.lifecycle import mark_as_repair
+from peercron.core.apply.runs import update_turns
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.repairs import BackfillRow, Repair, backfill_of
+from peercron.core.model.runs import Run, RunState
+from peercron.core.queries.admission import has_repairs, is_under_way, origin_of, success_of
+from peercron.core.queries.packed_runs import has_outcome, slot_ms_of
+from peercron.core.queries.runs import find_entry, find_run, packed_since
+from peercron.core.reasons import first_code
+from peercron.core.struct_rows import replace
+
+
+def adopt_repairs(state: ClusterState) -> None:
+    """The older level has not recorded `force`. A repair counts as forced if its slot had succeeded before it."""
+    runs = [run for run in state.runs.values() if not run.parent and run.job_uid in state.jobs]
+    for flow in state.flows.values():
+        if backfill_of(flow.id) or any(
+            _is_retry(find_run(state, s.run_id)) for s in state.flow_steps[flow.id].values()
+        ):
+            origin = origin_of(state, flow.id, slot_ms=flow.slot_ms, created_ms=flow.created_ms)
+            is_forced = _had_succeeded(state, flow.job_uid, flow.slot_ms, flow.created_ms)
+            mark_as_repair(state, flow.id, Repair(is_forced, origin))
+    for run in runs:
+        repair = state.repair_flows.get(run.flow)
+        if repair is not None or backfill_of(run.id) or _is_retry(run):
+            repair = repair or Repair()
+            is_forced = repair.is_forced or _had_succeeded(state, run.job_uid, run.slot_ms, run.created_ms)
+            mark_as_repair(state, run.flow, Repair(is_forced, repair.origin))
+            marked = replace(run, is_repair=True, is_forced=is_forced, origin=repair.origin)
+            done_by = "" if is_forced or is_under_way(run) else success_of(state, marked)
+            state.runs[run.id] = replace(marked, done_by=done_by)
+    live = {run.id: (run.slot_ms, run.created_ms) for run in runs}
+    live |= {flow.id: (flow.slot_ms, flow.created_ms) for flow in state.flows.values() if flow.job_uid in state.jobs}
+    for backfill_id in dict.fromkeys(filter(None, map(backfill_of, live))):
+        _record_backfill(state, backfill_id, live)
+    for uid in [uid for uid in state.live_runs if has_repairs(state, uid)]:
+        update_turns(state, state.jobs[uid], granting=False)
+
+
+def _is_retry(run: Run | None) -> bool:
+    return run is not None and first_code(run.cause) == "cause_again"
+
+
+def _had_succeeded(state: ClusterState, job_uid: str, slot_ms: int, before_ms: int) -> bool:
+    entries = state.ledger.get(job_uid, ())
+    older = entries[: len(entries) - len(packed_since(state, job_uid, before_ms + 1))]
+    return any(slot_ms_of(each) == slot_ms and has_outcome(each, RunState.SUCCEEDED) for each in older)
+
+
+def _record_backfill(state: ClusterState, backfill_id: str, live: dict[str, tuple[int, int]]) -> None:
+    """`live`: id of a live run or flow -> its slot, and when it was created. A slot that is no longer known is 0."""
+    own = {run_id: times for run_id, times in live.items() if backfill_of(run_id) == backfill_id}
+    count = 1 + max(int(run_id.rpartition("-")[2]) for run_id in own)
+    slots, outcomes = [], []
+    for run_id in [f"{backfill_id}-{nth}" for nth in range(count)]:
+        entry = None if run_id in own else find_entry(state, run_id)
+        slots.append(own[run_id][0] if run_id in own else entry.slot_ms if entry is not None else 0)
+        outcomes.append(RunState.QUEUED if run_id in own else entry.outcome if entry is not None else RunState.SKIPPED)
+    created_ms = min(created_ms for _, created_ms in own.values())
+    uid = backfill_id.partition("/")[0]
+    state.backfills[backfill_id] = BackfillRow(backfill_id, uid, created_ms, tuple(slots), tuple(outcomes))

@@ -1,0 +1,50 @@
+"""Repairs: runs that do the work of a past slot, because a backfill or a retry has asked for it.
+
+`queries.admission` decides when a repair may start.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from peercron.core.model.runs import RunState
+
+#: From this feature level on, runs are marked as repairs, and backfills are recorded.
+REPAIRS_LEVEL: Final = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Repair:
+    """The request behind a run or a flow. `model.runs.Run` explains the fields."""
+
+    is_forced: bool = False
+    origin: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class BackfillRow:
+    """A backfill. It is live until each of its slots has an outcome."""
+
+    #: "job-uid/m17". The run of its first slot, and the flow that this run begins, have the id "job-uid/m17-0".
+    id: str
+    job_uid: str
+    created_ms: int
+    slots: tuple[int, ...]
+    #: For each slot, the outcome of its run or of its whole flow. QUEUED: it has none yet.
+    outcomes: tuple[RunState, ...]
+    force: bool = False
+    cancelled: bool = False
+    ended_ms: int = 0
+    #: Successes that the ledger has dropped, each as (slot, run id). The proposing node has found them in its history.
+    old_successes: tuple[tuple[int, str], ...] = ()
+
+
+def backfill_of(run_id: str) -> str:
+    """Return the id of the backfill that has created this run or flow, or "" if none has.
+
+    >>> backfill_of("a-1/m17-3"), backfill_of("a-1/m17"), backfill_of("a-1/e17-2")
+    ('a-1/m17', '', '')
+    """
+    name = run_id.partition("/")[2]
+    return run_id.rpartition("-")[0] if name.startswith("m") and "-" in name else ""
