@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
-from peercron.core.command_result import Done, Refusal, Verdict, refuse
+from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
 from peercron.core.limits import CALENDAR_RULES_MAX, CALENDARS_MAX
 from peercron.core.model.jobs import Cursor, Definition, Job
@@ -32,6 +32,17 @@ from peercron.core.struct_rows import replace
 @applies(SetCalendar)
 def set_calendar(state: ClusterState, command: SetCalendar) -> Verdict:
     """Create or replace a calendar. The new rules apply to all slots that have no run or ledger entry yet."""
+    if refused := refusal_of_calendar(state, command):
+        return refused
+    if state.calendars.get(command.name, command.rules) != command.rules:
+        _follow_edit_of_calendar(state, command.name, state.calendars | {command.name: command.rules})
+    state.calendars[command.name] = command.rules
+    state.record_event("calendar", "set", command.name, rules=len(command.rules))
+    return Done(state.index, command.name)
+
+
+def refusal_of_calendar(state: ClusterState, command: SetCalendar) -> Refused | None:
+    """Return why the calendar cannot be set, or None if it can. This changes nothing."""
     if not is_valid_name(command.name):
         return refuse(state.index, Refusal.INVALID, "invalid_resource_name", command.name)
     exists = command.name in state.calendars
@@ -44,11 +55,7 @@ def set_calendar(state: ClusterState, command: SetCalendar) -> Verdict:
         return refuse(state.index, Refusal.INVALID, "labelled", "days", problem)
     if command.name not in state.calendars and len(state.calendars) >= CALENDARS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_calendars", CALENDARS_MAX)
-    if state.calendars.get(command.name, command.rules) != command.rules:
-        _follow_edit_of_calendar(state, command.name, state.calendars | {command.name: command.rules})
-    state.calendars[command.name] = command.rules
-    state.record_event("calendar", "set", command.name, rules=len(command.rules))
-    return Done(state.index, command.name)
+    return None
 
 
 def jobs_of_calendar(state: ClusterState, name: str) -> list[Job]:
@@ -78,7 +85,7 @@ def after_edit(
     cursor = cursor_after_edit(cursor, before, definition, now_ms)
     if former := former_calendars((before, state.calendars), (definition, calendars), now_ms):
         edited = with_former_calendars(edited, former, cursor, newest_slot_ms(state, job.uid))
-    if has_moves(edited) and _calendar_keys(before) != _calendar_keys(definition):
+    if has_moves(edited) and calendar_keys(before) != calendar_keys(definition):
         cursor = replace(cursor, next_ms=None, calendars_index=state.index)
     return edited, cursor
 
@@ -88,7 +95,8 @@ def first_cursor_ms(definition: Definition, now_ms: int) -> int:
     return 0 if isinstance(definition.task, ApplicationTask) else start_of_schedule_ms(definition, now_ms)
 
 
-def _calendar_keys(definition: Definition) -> tuple[object, ...]:
+def calendar_keys(definition: Definition) -> tuple[object, ...]:
+    """Return the keys of a definition that decide on which days its slots run."""
     return definition.include, definition.exclude, definition.move
 
 
@@ -101,7 +109,7 @@ def _cursor_without_backlogs(state: ClusterState, job: Job, before: Definition, 
         if without_dates(now.trigger) != without_dates(before.trigger):
             cursor = replace(cursor, last_slot_ms=0, last_origin_ms=0)
         cursor = replace(cursor, after_ms=after_ms, next_ms=None, gap_walked=0, gap_fired=0)
-    is_same = now.trigger == before.trigger and _calendar_keys(now) == _calendar_keys(before)
+    is_same = now.trigger == before.trigger and calendar_keys(now) == calendar_keys(before)
     if is_same or (now.move is None and before.move is None):
         return cursor
     if not isinstance(now.trigger, AtTrigger) and not 0 <= (cursor.next_ms or -1) <= now_ms:

@@ -23,7 +23,7 @@ from peercron.core.model.triggers import AtTrigger
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.misfire_and_overlap import Gap, misses, window_ms
 from peercron.core.queries.pauses import paused_until_ms
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs import entries_of, find_entry
 from peercron.core.reasons import code_of, coded
 from peercron.core.schedule.edits import EDITS_LEVEL
 from peercron.core.schedule.moved_slots import CANNOT_MOVE
@@ -60,6 +60,8 @@ def fire_slots(state: ClusterState, command: Fire) -> Verdict:
     if flaw:
         return Refused(state.index, Refusal.INVALID, flaw)
     fired = _decide_slots(state, job, cursor, _undecided(state, job, command) if command.backlog else command)
+    if command.dropped_ms:
+        _record_dropped_slot(state, job, command)
     state.touch(job.uid)
     return Done(state.index, fired)
 
@@ -82,6 +84,20 @@ def _undecided(state: ClusterState, job: Job, command: Fire) -> Fire:
     known = {entry.run_id for entry in entries_of(state, job.uid)}.union(state.live_runs.get(job.uid, ()))
     slots = [slot_ms for slot_ms in command.slots if ledger.run_id_of_slot(job.uid, slot_ms) not in known]
     return replace(command, slots=tuple(slots))
+
+
+def _record_dropped_slot(state: ClusterState, job: Job, command: Fire) -> None:
+    """Record the slot that an edit of the trigger has cost the job, unless it has a run or an entry."""
+    slot_ms, cursor = command.dropped_ms, state.cursors[job.uid]
+    run_id = ledger.run_id_of_slot(job.uid, slot_ms)
+    if run_id in state.runs or find_entry(state, run_id) is not None:
+        return
+    if job.paused or state.paused:
+        _record(state, job, slot_ms, RunState.SKIPPED, ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED)
+        return
+    _record(state, job, slot_ms, RunState.MISSED, coded("due_at_edit"))
+    if command.last_origin_ms:
+        state.cursors[job.uid] = replace_row(cursor, last_slot_ms=slot_ms, last_origin_ms=slot_ms)
 
 
 def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) -> int:
@@ -208,6 +224,8 @@ def _flaw(command: Fire) -> str:
     if command.through_ms < (command.slots[-1] if command.slots else command.after_ms):
         return coded("plan_through")
     if command.backlog is not None and command.through_ms > command.backlog.through_ms:
+        return coded("plan_through")
+    if not 0 <= command.dropped_ms <= (command.backlog.through_ms if command.backlog is not None else 0):
         return coded("plan_through")
     if command.next_ms != -1 and command.next_ms <= command.through_ms:
         return coded("plan_next")

@@ -160,6 +160,8 @@ class Fire(Command):
     last_origin_ms: int = since(4, default=0)
     #: The first of `Cursor.backlogs`, if the slots are from there. The positions above are then those in this backlog.
     backlog: Backlog | None = since(5, default=None)
+    #: A slot that the edit at the end of `backlog` has cost the job; see `schedule.dropped_slots`. 0: none.
+    dropped_ms: int = since(5, default=0)
 
     @property
     def included_slots(self) -> list[int]:

@@ -12,6 +12,7 @@ for its 30 million slots.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
@@ -20,6 +21,8 @@ from peercron.core.commands.jobs import Fire
 from peercron.core.limits import GAP_SLOTS_MAX, SLOTS_PER_FIRE_MAX
 from peercron.core.model.jobs import Cursor, Job
 from peercron.core.schedule.calendars import Rules, schedule_of
+from peercron.core.schedule.dropped_slots import dropped_slot
+from peercron.core.schedule.edits import with_trigger
 from peercron.core.schedule.slots import Schedule, ScheduleError, latest_slots, next_slot, without_dates
 from peercron.core.struct_rows import replace as replace_row
 
@@ -55,12 +58,17 @@ def backlog_fire(
 ) -> tuple[Job, Fire]:
     """Return the job with the trigger of its first backlog, and the next Fire command of this backlog."""
     backlog = cursor.backlogs[0]
-    then = replace_row(job, definition=replace(job.definition, trigger=backlog.trigger))
+    then = with_trigger(job, backlog.trigger)
     start = replace_row(cursor, after_ms=backlog.after_ms)
     try:
         fire = next_fire(then, start, now_ms=backlog.through_ms, leading_since_ms=leading_since_ms, calendars=calendars)
     except ScheduleError:  # the old trigger has no slots here, and must not hold up the one that replaces it
         fire = _without_slots(job, start)
+    with suppress(ScheduleError):
+        span = {"after_ms": backlog.after_ms, "edited_ms": backlog.through_ms}
+        if not fire.later and (lost := dropped_slot(then, job, cursor, calendars, **span)):
+            # If a rollback brings the moved slot back, it must not run beside the repair of this entry.
+            fire = replace(fire, dropped_ms=lost.slot_ms, last_origin_ms=lost.slot_ms if lost.is_origin else 0)
     return then, replace(fire, backlog=backlog)
 
 

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Mapping
 from typing import Final
 
@@ -12,7 +13,7 @@ from peercron.core.limits import BACKLOGS_MAX, FORMER_CALENDARS_KEPT, FORMER_DAY
 from peercron.core.model.jobs import Backlog, Cursor, Definition, FormerCalendars, Job
 from peercron.core.model.policies import Move
 from peercron.core.model.slice_mode import is_leaderless
-from peercron.core.model.triggers import TIMED, AtTrigger
+from peercron.core.model.triggers import TIMED, AtTrigger, Trigger
 from peercron.core.schedule.calendars import Rules, included_bits
 from peercron.core.schedule.moves import DAY_MS
 from peercron.core.schedule.slots import without_dates
@@ -38,14 +39,18 @@ def start_of_schedule_ms(definition: Definition, now_ms: int) -> int:
     return min(now_ms, trigger.at_ms - 1 - earlier_ms) if isinstance(trigger, AtTrigger) else now_ms
 
 
+def with_trigger(job: Job, trigger: Trigger) -> Job:
+    """Return the job with another trigger, such as that of a backlog."""
+    return replace(job, definition=dataclasses.replace(job.definition, trigger=trigger))
+
+
 def cursor_after_edit(cursor: Cursor, before: Definition, after: Definition, now_ms: int) -> Cursor:
     """Return the cursor of a job whose definition is replaced. A new trigger counts from now on."""
     if before.trigger == after.trigger and is_leaderless(before) == is_leaderless(after):
         return cursor
     old, new, backlogs = before.trigger, after.trigger, list(cursor.backlogs)
     after_ms = max(cursor.after_ms, now_ms)
-    may_be_due = cursor.next_ms is None or 0 <= cursor.next_ms <= now_ms
-    if may_be_due and isinstance(old, TIMED) and not is_leaderless(before) and cursor.after_ms < now_ms:
+    if cursor.next_ms != -1 and isinstance(old, TIMED) and not is_leaderless(before) and cursor.after_ms < now_ms:
         backlogs.append(Backlog(old, cursor.after_ms, now_ms))
     if isinstance(old, AtTrigger) and isinstance(new, AtTrigger) and old.at_ms == new.at_ms and cursor.next_ms == -1:
         # Only the zone is new. It may give the slot another day, but no second turn.
@@ -53,7 +58,8 @@ def cursor_after_edit(cursor: Cursor, before: Definition, after: Definition, now
     else:
         if (start_ms := start_of_schedule_ms(after, after_ms)) < after_ms and not is_leaderless(after):
             backlogs.append(Backlog(new, start_ms, after_ms))
-        if without_dates(old) != without_dates(new):
+        hides_new_slots = isinstance(new, AtTrigger) or cursor.last_origin_ms > now_ms
+        if hides_new_slots and without_dates(old) != without_dates(new):
             cursor = replace(cursor, last_slot_ms=0, last_origin_ms=0)
     # The oldest backlog can be days long. Those after it last only from one edit to the next.
     kept = (*backlogs[:1], *backlogs[1:][1 - BACKLOGS_MAX :])

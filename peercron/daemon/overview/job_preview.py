@@ -7,6 +7,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from peercron.alerts.mail import invalid_address
+from peercron.core.apply.calendars import after_edit
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Definition, Job
@@ -37,6 +38,7 @@ from peercron.system.text.remote_commands import note_on_remote_work
 from peercron.units import format_duration, format_instant
 from peercron.views.doctor.calendars import calendar_trouble
 from peercron.views.name_lists import first_names
+from peercron.views.slot_changes import notes_on_slots
 
 #: How many jobs of a file are shown with their schedule. People do not read more, and finding the next runs takes time.
 PREVIEWS_MAX = 200
@@ -59,8 +61,17 @@ def preview(
     `planned`: the other definitions of the same file, by key. `runs`: how many of the next runs are shown.
     """
     found = [*notes_on_join(state, definition, planned or {}, now_ms), *notes(state, definition, now_ms, new=new)]
+    found[:0] = notes_on_edit(state, uid, definition, now_ms)
     view = schedule_view(state, definition, now_ms, uid, runs)
     return view | {"notes": found} if found else view
+
+
+def notes_on_edit(state: ClusterState, uid: str, definition: Definition, now_ms: int) -> list[str]:
+    """Return which slots it concerns if the job with this uid gets the definition."""
+    job = state.jobs.get(uid)
+    if job is None or job.definition == definition:
+        return []
+    return [note.text for note in notes_on_slots(state, job, definition, state.calendars, now_ms)]
 
 
 def schedule_view(
@@ -87,6 +98,8 @@ def schedule_view(
 def _next_runs(state: ClusterState, definition: Definition, now_ms: int, uid: str, count: int) -> list[int]:
     """Return the next slots that no calendar excludes, at most `count`."""
     job, found, slot = Job(uid, definition, 0, 0, 0), list[int](), now_ms
+    if uid in state.jobs:
+        job, _ = after_edit(state, state.jobs[uid], definition, state.calendars, now_ms)
     for _ in range(count):
         after = next_included_slot(job, state.calendars, slot)
         if after is None or after > INSTANT_MS_MAX:

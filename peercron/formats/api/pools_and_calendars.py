@@ -1,6 +1,6 @@
 """Pools limit how many attempts run at the same time. Calendars are named sets of days that jobs include or exclude."""
 
-from typing import Annotated, Final, TypedDict
+from typing import Annotated, Final, NotRequired, TypedDict
 
 from msgspec import Meta
 
@@ -56,9 +56,13 @@ class PoolList(TypedDict):
 
 
 class CalendarBody(JsonObject):
-    """The days of a calendar."""
+    """The days of a calendar.
+
+    dry_run: only say which slots the change concerns
+    """
 
     days: Annotated[_Days, must_be('a list of days, such as ["2026-12-25", "12-31", "sat"]', _is_list_of_texts)]
+    dry_run: bool = False
 
 
 class Calendar(TypedDict):
@@ -66,6 +70,15 @@ class Calendar(TypedDict):
 
     name: str
     days: _Days
+
+
+class SavedCalendar(Calendar):
+    """A calendar that was set.
+
+    notes: the slots within a month that the change moves, skips or costs, if there are any
+    """
+
+    notes: NotRequired[list[str]]
 
 
 class CalendarList(TypedDict):
@@ -91,5 +104,7 @@ LIST_CALENDARS: Final = Endpoint[NoQuery, CalendarList](
     "listCalendars", "GET", "/v1/calendars", Scope.READ, reads=Reads.ONCE
 )
 GET_CALENDAR: Final = Endpoint[NoQuery, Calendar]("getCalendar", "GET", _CALENDAR, Scope.READ, reads=Reads.ONCE)
-PUT_CALENDAR: Final = Endpoint[CalendarBody, Calendar]("putCalendar", "PUT", _CALENDAR, Scope.JOBS, headers=_EXISTENCE)
+PUT_CALENDAR: Final = Endpoint[CalendarBody, SavedCalendar](
+    "putCalendar", "PUT", _CALENDAR, Scope.JOBS, headers=_EXISTENCE
+)
 DELETE_CALENDAR: Final = Endpoint[NoQuery, RowDeleted]("deleteCalendar", "DELETE", _CALENDAR, Scope.JOBS)

@@ -157,6 +157,50 @@ def test_slots_that_are_due_when_the_trigger_is_replaced_are_decided(trigger):
     assert not cluster.state.cursors[job(cluster.state).uid].backlogs
 
 
+@pytest.mark.parametrize(
+    ("before", "edited", "after", "expected"),
+    [
+        ("30 2 * * *", "02:15", "0 2 * * *", ["02-09 02 missed due_at_edit"]),
+        ("30 2 * * *", "01:45", "0 2 * * *", ["02-09 02 succeeded"]),
+        ("0 2 * * *", "03:00", "30 2 * * *", ["02-09 02 succeeded"]),
+        ("0 20 * * *", "15:00", "0 2 * * tue", []),
+        ("30 23 * * *", "23:10", "0 * * * *", []),
+    ],
+)
+def test_a_night_that_an_earlier_time_costs_is_missed(before, edited, after, expected):
+    cluster = cluster_at("2027-02-09T00:00", scheduled("job", before))
+    cluster.run_until(at(f"2027-02-09T{edited}"))
+    cluster.must(PutJob(scheduled("job", after)))
+    cluster.run_until(at("2027-02-09T23:20"))
+    assert ledger(cluster) == expected
+
+
+@pytest.mark.parametrize(
+    ("expressions", "expected"),
+    [
+        (["0 10 1 * *"], ["05-03 10 succeeded"]),
+        (["0 9 15 * *"], ["05-01 09 missed due_at_edit"]),
+        (["0 9 15 * *", "0 9 1 * *"], ["05-01 09 missed due_at_edit", "05-03 09 skipped calendar_had_turn"]),
+    ],
+)
+def test_the_schedule_is_replaced_while_a_moved_slot_waits(expressions, expected):
+    cluster = cluster_at("2027-04-30T00:00", moving("0 9 1 * *", Move.NEXT))
+    cluster.run_until(at("2027-05-02T12:00"))
+    for expression in expressions:
+        cluster.must(PutJob(moving(expression, Move.NEXT)))
+        cluster.settle()
+    cluster.run_until(at("2027-05-04T00:00"))
+    assert ledger(cluster) == expected
+
+
+def test_a_paused_job_misses_nothing_through_an_edit():
+    cluster = cluster_at("2027-02-09T00:00", scheduled("job", "30 2 * * *"))
+    cluster.run_until(at("2027-02-09T02:15"))
+    cluster.must(PutJob(scheduled("job", "0 2 * * *"), paused=True))
+    cluster.settle()
+    assert (ledger(cluster), problems(cluster)) == (["02-09 02 skipped job_paused"], [])
+
+
 def test_a_long_backlog_takes_several_commands():
     cluster = cluster_at("2027-02-08T12:00", definition(trigger=EveryTrigger(MINUTE)))
     cluster.now_ms += 600 * MINUTE

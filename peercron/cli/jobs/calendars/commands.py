@@ -64,8 +64,11 @@ FILE may also be an .ics file. Then the days of its events count.""",
     metavar="ZONE",
     help=".ics: time zone that decides the days of events with times.  [default: that of the file]",
 )
+@click.option("--dry-run", is_flag=True, help="Only show which slots the change would move, skip or cost.")
 @common()
-def set_calendar(name: str, file: IO[bytes], ignore: tuple[str, ...], observances: bool, timezone: str | None) -> None:
+def set_calendar(
+    name: str, file: IO[bytes], ignore: tuple[str, ...], observances: bool, timezone: str | None, dry_run: bool
+) -> None:
     """Create or replace a calendar. The days come from FILE, or from standard input if FILE is -."""
     from peercron.cli.jobs.calendars.files import read_calendar
     from peercron.cli.jobs.calendars.ics_options import IcsOptions
@@ -76,10 +79,11 @@ def set_calendar(name: str, file: IO[bytes], ignore: tuple[str, ...], observance
     if timezone and zone is None:
         raise click.BadParameter(f"must be a name like Europe/Berlin; got {timezone!r:.80}", param_hint="--tz")
     rules, notes = read_calendar(file.read(), getattr(file, "name", "-"), IcsOptions(zone, ignore, observances))
-    options, body = options_of(), api.CalendarBody(rules)
+    options, body = options_of(), api.CalendarBody(rules, dry_run)
     row = options.call(api.PUT_CALENDAR, body, {"name": checked_name("calendar", name)})
-    print_record(options, row, [("calendar", f"{name}: {counted(len(row['days']), 'rule')}")])
-    print_notes(notes)
+    unchanged = " (dry run: nothing was changed)" if dry_run else ""
+    print_record(options, row, [("calendar", f"{name}: {counted(len(row['days']), 'rule')}{unchanged}")])
+    print_notes([*notes, *row.get("notes", ())])
 
 
 def print_notes(notes: list[str]) -> None:

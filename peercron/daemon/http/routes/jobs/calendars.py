@@ -7,16 +7,26 @@ from __future__ import annotations
 
 from aiohttp import web
 
+from peercron.core.apply.calendars import jobs_of_calendar, refusal_of_calendar
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
+from peercron.core.names import short_name
+from peercron.core.reasons import words
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
-from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.preconditions import expected_existence
 from peercron.daemon.http.request_parameters import fresh_state
+from peercron.daemon.overview.job_preview import PREVIEWS_MAX
 from peercron.errors import Refused
 from peercron.formats.api import pools_and_calendars as api
 from peercron.formats.api.endpoint import NoQuery
+from peercron.node.cooperative_iteration import iterate_cooperatively
+from peercron.units import counted
+from peercron.views.slot_changes import notes_on_slots
+
+#: A response has at most this many notes on slots.
+NOTES_MAX = 30
 
 
 def calendar_view(state: ClusterState, name: str) -> api.Calendar:
@@ -41,11 +51,38 @@ async def get_calendar(request: web.Request, _: NoQuery) -> api.Calendar:
 
 
 @serves(api.PUT_CALENDAR)
-async def put_calendar(request: web.Request, body: api.CalendarBody) -> api.Calendar:
-    """Create a calendar or replace its days."""
+async def put_calendar(request: web.Request, body: api.CalendarBody) -> api.SavedCalendar:
+    """Create a calendar or replace its days. `notes` says which slots of its jobs that concerns."""
     name = request.match_info["name"]
-    await commit(request, SetCalendar(name, tuple(body.days), expected_existence(request, "calendar")))
-    return calendar_view(node_of(request).state, name)
+    command = SetCalendar(name, tuple(body.days), expected_existence(request, "calendar"))
+    state = await fresh_state(request) if body.dry_run else node_of(request).state
+    refused = refusal_of_calendar(state, command)
+    if body.dry_run and refused is not None:
+        raise Refused(refused.code.value, words(refused.detail), state.index)
+    notes = await _notes(state, command, request.app[CLOCK].wall_ms()) if refused is None else []
+    if not body.dry_run:
+        await commit(request, command)
+    view: api.SavedCalendar = {"name": name, "days": list(command.rules)}
+    return view | {"notes": notes} if notes else view
+
+
+async def _notes(state: ClusterState, command: SetCalendar, now_ms: int) -> list[str]:
+    """Return the notes on the slots of the calendar's jobs. Those on missed and late slots come first."""
+    if state.calendars.get(command.name, command.rules) == command.rules:
+        return []
+    # Only a job that moves slots can lose one.
+    jobs = sorted(jobs_of_calendar(state, command.name), key=lambda job: job.definition.move is None)
+    found: list[tuple[bool, str]] = []
+    async for uid in iterate_cooperatively([job.uid for job in jobs[:PREVIEWS_MAX]]):
+        if (job := state.jobs.get(uid)) is not None:  # it may have been deleted meanwhile
+            notes = notes_on_slots(state, job, job.definition, state.calendars | {command.name: command.rules}, now_ms)
+            found += [(note.is_urgent, f"job {short_name(job.key)}: {note.text}") for note in notes]
+    texts = [text for _, text in sorted(found, key=lambda each: not each[0])]
+    if more := len(texts[NOTES_MAX:]):
+        texts[NOTES_MAX:] = [f"{counted(more, 'more note')} on slots left out"]
+    if more := len(jobs[PREVIEWS_MAX:]):
+        texts.append(f"the slots of {counted(more, 'more job')} with this calendar were not examined")
+    return texts
 
 
 @serves(api.DELETE_CALENDAR)

@@ -43,7 +43,7 @@ from peercron.daemon.http.request_parameters import (
 from peercron.daemon.http.response import encoded_list, revision_etag
 from peercron.daemon.http.routes.jobs.runs import started_run
 from peercron.daemon.http.routes.monitoring.status import end_of_pause
-from peercron.daemon.overview.job_preview import preview
+from peercron.daemon.overview.job_preview import notes_on_edit, preview
 from peercron.daemon.overview.next_slots import next_slot_of
 from peercron.errors import ConfigError, JobNotFound, Problem
 from peercron.formats.api import jobs as api
@@ -240,9 +240,14 @@ def _merge(target: Any, patch: Any) -> Any:
 async def _put_job(
     request: web.Request, spec: JobSpec, *, revision: int | None, status: int = 200
 ) -> Reply[api.JobView]:
-    new = spec.key not in node_of(request).state.job_uids
+    state, now_ms = node_of(request).state, request.app[CLOCK].wall_ms()
+    uid = state.job_uids.get(spec.key, "")
+    notes = notes_on_edit(state, uid, spec.definition, now_ms)
     await commit(request, PutJob(spec.definition, revision, spec.paused))
-    return _saved_job(request, spec.key, new=new, status=status, located=status == 201)
+    reply = _saved_job(request, spec.key, new=not uid, status=status, located=status == 201)
+    if notes:
+        reply.body["notes"] = [*notes, *reply.body.get("notes", ())]
+    return reply
 
 
 def _saved_job(request: web.Request, key: str, *, new: bool, status: int, located: bool) -> Reply[api.JobView]:
