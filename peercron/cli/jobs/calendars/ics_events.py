@@ -151,7 +151,7 @@ def _with_exrules_as_dates(event: Event, last: date) -> Event:
     zone = start.tzinfo if isinstance(start, datetime) else None
     begin, excluded = _on_the_clock(start, zone), list[date]()
     for rule in _listed(event, "EXRULE"):
-        parts = icalendar.vRecur({key: values for key, values in rule.items() if key != "UNTIL"})
+        parts: Any = icalendar.vRecur({key: values for key, values in rule.items() if key != "UNTIL"})
         ends = [_on_the_clock(until, zone, time.max) for until in (last, *rule.get("UNTIL", ()))]
         times = rrulestr(parts.to_ical().decode(), dtstart=begin).between(begin, min(ends), inc=True)
         excluded += [at.replace(tzinfo=zone) if isinstance(start, datetime) else at.date() for at in times]
