@@ -49,6 +49,7 @@ SECTIONS = {
         "flow": LazyCommand(
             "peercron.cli.jobs.flows.commands:flow", "Show, retry and cancel flows: chains of dependent runs."
         ),
+        "backfill": LazyCommand("peercron.cli.jobs.backfills:backfill", "List, follow and cancel backfills."),
         "event": LazyCommand("peercron.cli.monitoring.events:event", "Emit an event that starts jobs."),
         "calendar": LazyCommand(
             "peercron.cli.jobs.calendars.commands:calendar", "Manage the days on which jobs run or do not run."

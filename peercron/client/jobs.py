@@ -9,9 +9,10 @@ from typing import Final, cast
 
 from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import arguments_of, call, path_of
-from peercron.client.json_types import FlowView, JobView, RunView
+from peercron.client.json_types import Backfilled, BackfillView, FlowView, JobView, RunView
 from peercron.client.request_encoding import checked_name, format_duration, seconds
 from peercron.errors import Refused
+from peercron.formats.api import backfills as backfills_api
 from peercron.formats.api import flows as flows_api
 from peercron.formats.api import jobs as jobs_api
 from peercron.formats.api import runs as runs_api
@@ -28,6 +29,7 @@ PAGE: Final = 1_000
 JobViews = list[JobView]
 RunViews = list[RunView]
 FlowViews = list[FlowView]
+BackfillViews = list[BackfillView]
 
 
 class Jobs:
@@ -119,7 +121,7 @@ class Jobs:
     async def retry(self, run_id: str, *, alone: bool = False, failed: bool = False) -> RunView:
         """Run the slot of a finished run again. Returns the new run.
 
-        In a flow, all downstream steps run again too, unless `alone` is set. With `failed`, only the shards of a
+        In a flow, the downstream steps follow, unless `alone` is set. With `failed`, only the shards of a
         parallel run that did not succeed run again.
         """
         body = runs_api.RunRetryBody(bool(alone), bool(failed))
@@ -137,7 +139,7 @@ class Jobs:
     async def retry_flow(self, flow_id: str, *, start: str = "") -> FlowView:
         """Run the unsuccessful steps of a flow and all their downstream steps again. Returns the flow.
 
-        `start`: run this step and all its downstream steps instead, whatever their outcome was.
+        `start`: run this step and all its downstream steps instead. If it has succeeded, they all run again.
         """
         return cast(
             "FlowView",
@@ -148,19 +150,45 @@ class Jobs:
         """Cancel the active runs of a flow. Its remaining steps do not start."""
         return cast("FlowView", await call(self._connection, flows_api.CANCEL, NoFields(), _flow(flow_id)))
 
+    async def backfill(
+        self, name: str, start: datetime, end: datetime, *, force: bool = False, at_once: int = 1, dry_run: bool = False
+    ) -> Backfilled:
+        """Run the job's slots from `start` through `end` that have not succeeded. Returns them, and the backfill's id.
+
+        The options are those of `peercron job backfill`.
+        """
+        first, last = cast("str", to_json(start)), cast("str", to_json(end))
+        body = jobs_api.BackfillBody(from_=first, to=last, force=bool(force), at_once=at_once, dry_run=bool(dry_run))
+        return await call(self._connection, jobs_api.BACKFILL, body, _job(name))
+
+    async def backfills(self, name: str | None = None, *, limit: int = 100) -> BackfillViews:
+        """Return the live backfills, and then those that have ended: all, or those of one job."""
+        query = backfills_api.BackfillsQuery(job=name, limit=limit)
+        return (await call(self._connection, backfills_api.LIST, query))["backfills"]
+
+    async def find_backfill(self, backfill_id: str, *, wait: Duration | None = None) -> BackfillView:
+        """Return one backfill. With `wait`, return when it has ended, or when this time has passed."""
+        if wait is None:
+            return await call(self._connection, backfills_api.GET, NoQuery(), _backfill(backfill_id))
+        return cast("BackfillView", await self._wait_for_end(path_of(backfills_api.GET, _backfill(backfill_id)), wait))
+
+    async def cancel_backfill(self, backfill_id: str) -> BackfillView:
+        """Cancel the slots of a backfill that wait or run."""
+        return await call(self._connection, backfills_api.CANCEL, NoFields(), _backfill(backfill_id))
+
     async def wait(self, run_id: str, wait: Duration) -> RunView:
         """Wait until the run has ended, but no longer than `wait`. Returns the run in its current state."""
+        return cast("RunView", await self._wait_for_end(path_of(runs_api.GET, _run(run_id)), wait))
+
+    async def _wait_for_end(self, path: str, wait: Duration) -> object:
         loop = asyncio.get_running_loop()
         until_s, index = loop.time() + seconds(wait), -1
         while True:
             left_s = max(0.0, min(POLL_S, until_s - loop.time()))
             params = {"wait": f"{round(left_s * 1_000)}ms"} | ({"index": str(index)} if index >= 0 else {})
-            answer = await self._connection.request(
-                "GET", path_of(runs_api.GET, _run(run_id)), params=params, answer_s=left_s
-            )
-            run: RunView = answer.json
-            if run["finished_at"] is not None or loop.time() >= until_s:
-                return run
+            answer = await self._connection.request("GET", path, params=params, answer_s=left_s)
+            if answer.json["finished_at"] is not None or loop.time() >= until_s:
+                return answer.json
             index = int(answer.headers["peercron-index"])
 
 
@@ -186,6 +214,10 @@ def _job(name: str) -> dict[str, str]:
 
 def _run(run_id: str) -> dict[str, str]:
     return {"id": checked_name("run", run_id)}
+
+
+def _backfill(backfill_id: str) -> dict[str, str]:
+    return {"id": checked_name("backfill", backfill_id)}
 
 
 def _flow(flow_id: str) -> dict[str, str]:

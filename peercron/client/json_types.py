@@ -5,9 +5,11 @@
 
 from __future__ import annotations
 
+from peercron.formats.api.backfills import BackfillView as BackfillView
 from peercron.formats.api.cluster import Status as Status
 from peercron.formats.api.flows import FlowView as FlowView
 from peercron.formats.api.flows import StepView as StepView
+from peercron.formats.api.jobs import Backfilled as Backfilled
 from peercron.formats.api.jobs import JobDefinition as JobDefinition
 from peercron.formats.api.jobs import JobView as JobView
 from peercron.formats.api.jobs import LedgerEntry as LedgerEntry

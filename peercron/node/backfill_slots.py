@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
 
+from peercron.core.limits import OLD_SUCCESSES_MAX
 from peercron.core.model.jobs import Job
+from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs import entries_of, find_entry
 from peercron.core.queries.slot_outcomes import (
     Outcome,
     has_succeeded,
@@ -14,15 +19,32 @@ from peercron.core.queries.slot_outcomes import (
     ledger_lacks_through_ms,
     live_slots,
 )
+from peercron.core.schedule.calendars import day_of
+from peercron.core.schedule.job_slots import slots_of
 from peercron.errors import Refused
 from peercron.node.cooperative_iteration import iterate_cooperatively
-from peercron.node.history.slot_outcomes import Lack, Recorded, recorded_slots
+from peercron.node.history.slot_outcomes import Lack, Recorded, nearest_successes, recorded_slots
 from peercron.node.port import NodePort
 from peercron.units import counted
 from peercron.views.json_rows import instant
 
+#: No day is longer.
+_DAY_MS_MAX: Final = 26 * 3_600_000
 
-async def unsuccessful_slots(node: NodePort, job: Job, slots: Sequence[int]) -> tuple[int, ...]:
+
+class Unsuccessful(NamedTuple):
+    slots: tuple[int, ...] = ()
+    #: See `Backfill.old_successes`.
+    old_successes: tuple[tuple[int, str], ...] = ()
+
+
+class SameDay(NamedTuple):
+    slot_ms: int
+    succeeded_ms: int
+    run_id: str
+
+
+async def unsuccessful_slots(node: NodePort, job: Job, slots: Sequence[int]) -> Unsuccessful:
     """Return the slots that have neither succeeded nor a live run, in the job or in a later step of its flows.
 
     Raises:
@@ -32,9 +54,12 @@ async def unsuccessful_slots(node: NodePort, job: Job, slots: Sequence[int]) -> 
     live = live_slots(node.state, jobs)
     evidence = {slot_ms: _Evidence(slot_ms) for slot_ms in slots if slot_ms not in live}
     if not evidence:
-        return ()
+        return Unsuccessful()
     records = await _read_history(node, jobs, [*evidence])
     async for each, recorded in iterate_cooperatively(zip(jobs, records, strict=True)):
+        for slot_ms, outcome in recorded.outcomes:
+            if outcome.state is RunState.SUCCEEDED:
+                evidence[slot_ms].successes[each.uid] = outcome.run_id
         for slot_ms, outcome in (*recorded.outcomes, *_ledger(node, each)):
             if slot_ms in evidence:
                 evidence[slot_ms].outcomes[outcome.run_id] = outcome
@@ -44,7 +69,35 @@ async def unsuccessful_slots(node: NodePort, job: Job, slots: Sequence[int]) -> 
     left = [known async for known in iterate_cooperatively(evidence.values()) if not known.is_success(job)]
     if unknown := [known for known in left if known.doubts]:
         raise Refused("conflict", _refusal(job, unknown))
-    return tuple([known.slot_ms for known in left])
+    old = [(known.slot_ms, run_id) for known in left for run_id in known.successes.values()]
+    if len(old) > OLD_SUCCESSES_MAX:  # the ledger usually has them too
+        old = [each async for each in iterate_cooperatively(old) if find_entry(node.state, each[1]) is None]
+    if len(old) > OLD_SUCCESSES_MAX:
+        raise Refused(
+            "limit", f"more than {OLD_SUCCESSES_MAX} steps of these slots succeeded long ago; choose fewer slots"
+        )
+    return Unsuccessful(tuple([known.slot_ms for known in left]), tuple(old))
+
+
+async def successes_of_same_day(node: NodePort, job: Job, slots: Sequence[int]) -> list[SameDay]:
+    """Return the slots whose day has had a success at a time that is no slot of the job, or is none any more."""
+    state, trigger = node.state, job.definition.trigger
+    cursor = state.cursors.get(job.uid)
+    if not slots or cursor is None:
+        return []
+    known = {slot_ms: each.run_id for slot_ms, each in _ledger(node, job) if each.state is RunState.SUCCEEDED}
+    with suppress(Refused):  # the ledger has the recent days
+        known |= await node.history.ask(lambda connection: nearest_successes(connection, job, slots, _DAY_MS_MAX))
+    instants, found = sorted(known.keys() - {*slots}), []
+    async for slot_ms in iterate_cooperatively(slots):
+        at = bisect_left(instants, slot_ms)
+        near = [each for each in instants[max(0, at - 1) : at + 1] if day_of(trigger, each) == day_of(trigger, slot_ms)]
+        for _, at_ms in sorted((abs(each - slot_ms), each) for each in near):
+            following = next(slots_of(job, cursor, state.calendars, at_ms - 1), None)
+            if following is None or following.at_ms != at_ms:
+                found.append(SameDay(slot_ms, at_ms, known[at_ms]))
+                break
+    return found
 
 
 class _Evidence:
@@ -54,6 +107,8 @@ class _Evidence:
         self.slot_ms = slot_ms
         #: Run id -> outcome. The ledger and the history have many runs in common.
         self.outcomes: dict[str, Outcome] = {}
+        #: Job uid -> id of a run that has succeeded, by the history.
+        self.successes: dict[str, str] = {}
         #: Job uid -> why runs of the job for this slot may be missing.
         self.doubts: dict[str, str] = {}
 

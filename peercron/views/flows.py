@@ -16,7 +16,7 @@ from peercron.core.names import short_name
 from peercron.core.queries.history_rows import NODES_NAMED_MAX
 from peercron.core.queries.jobs_of_flow import awaited, remaining_steps, steps_behind
 from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.next_flow_steps import steps_to_retry
+from peercron.core.queries.next_flow_steps import steps_to_retry, without_successes
 from peercron.core.queries.packed_flows import KnownFlow, start_of_flow, start_of_run
 from peercron.core.queries.runs import attempts_of, find_entry, find_run
 from peercron.core.reasons import words
@@ -104,7 +104,7 @@ def retried_now(state: ClusterState, known: KnownFlow) -> list[str]:
     """
     again = steps_to_retry(state, known)
     live = any(key in known.steps and not known.steps[key].ended_ms for key in again)
-    return [] if live else again
+    return [] if live else without_successes(state, known, again)
 
 
 def steps_in_order(state: ClusterState, known: KnownFlow) -> list[str]:

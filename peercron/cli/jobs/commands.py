@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 
     from peercron.formats.api.endpoint import Endpoint, In
     from peercron.formats.api.health_checks import HealthList
-    from peercron.formats.api.jobs import JobView, Slot, Slots
+    from peercron.formats.api.jobs import Backfilled, JobView, Slot, Slots
     from peercron.formats.api.overview import UpcomingMinute, UpcomingSlots
     from peercron.formats.api.runs import RunList
     from peercron.formats.api.slice_mode import SliceEntry, Slices
@@ -330,6 +330,7 @@ def backfill(name: str, from_: GivenTime, to: GivenTime, dry_run: bool, force: b
 
     --from and --to select the slots, at most 100. Jobs that depend on this job also run for each slot. A slot has
     succeeded only if they have succeeded too. If the history no longer tells that, the command needs --force.
+    Without --force, a step that has succeeded does not run again. `peercron backfill` follows and cancels a backfill.
     """
     from peercron.formats.api import jobs as api
 
@@ -355,6 +356,20 @@ def backfill(name: str, from_: GivenTime, to: GivenTime, dry_run: bool, force: b
     left_out += f"; {counted(len(excluded), 'day')} left out by calendars" if excluded else ""
     zone = f" in {options.zone.name}" if row["slots"] and {options.zone.name, zone_of_host().name} != {"UTC"} else ""
     print_message(options, f"{counted(len(row['slots']), 'slot')}{zone} {result}{left_out}")
+    _print_notes_of_backfill(options, row)
+
+
+def _print_notes_of_backfill(options: Options, row: Backfilled) -> None:
+    for each in row.get("same_day", ()):
+        slot, other = options.zone.word(each["slot"]), options.zone.word(each["succeeded_slot"])
+        print_message(options, f"warning: the day of {slot} already had a success, for {other} (run {each['run']})")
+    if row.get("paused"):
+        print_message(
+            options, f"the job is paused, so the backfill waits for: peercron job resume {short_name(row['job'])}"
+        )
+    if "id" in row:
+        print_message(options, f"to follow it: peercron backfill show {row['id']} --wait")
+        print_message(options, f"to stop it:   peercron backfill cancel {row['id']}")
 
 
 @job.command()

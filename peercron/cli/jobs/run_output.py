@@ -52,14 +52,14 @@ def follow_run(options: Options, run_id: str, wait_s: float | None) -> int:
 
 
 def run_exit_code(run: RunView) -> int:
-    """Return 0 for a success, otherwise the exit code of the last attempt, but at most 125.
+    """Return 0 if the run's work is done, otherwise the exit code of the last attempt, but at most 125.
 
     Returns 1 if the run did not succeed and its exit code is missing, 0 or negative.
 
     >>> run_exit_code({"state": "failed", "attempts": [{"exit_code": 3}]})
     3
     """
-    if run["state"] == "succeeded":
+    if run["state"] == "succeeded" or run.get("reason_code") == "done_by":
         return OK
     code = run["attempts"][-1]["exit_code"] if run["attempts"] else None
     return min(code, RUN_STATUS_MAX) if code and code > 0 else FAILED

@@ -299,7 +299,8 @@ def retry(run_id: str, follow: bool, alone: bool, failed: bool) -> int:
     """Run the slot of a finished run again.
 
     This creates a new run, with the same parameters if they are still known. The overlap policy of the job applies. The
-    ledger keeps the outcome of the finished run. Jobs that depend on this job also run again for the same slot.
+    ledger keeps the outcome of the finished run. Jobs that depend on this job follow for the same slot. If another
+    run has succeeded for the slot, the new run is skipped; to repeat a success, retry that run.
     """
     from peercron.formats.api import runs as api
 

@@ -9,10 +9,11 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.flows import Step
 from peercron.core.model.policies import Require
+from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.jobs_of_flow import awaited, has_left, steps_behind
-from peercron.core.queries.joins import find_night
+from peercron.core.queries.joins import find_night, job_of
 from peercron.core.queries.packed_flows import KnownFlow
 from peercron.core.reasons import code_of, coded, parts_of
 
@@ -111,6 +112,15 @@ def steps_to_retry(state: ClusterState, known: KnownFlow, start: str = "") -> li
                 chosen |= new
                 left += new
     return [key for key in order if key in chosen]
+
+
+def without_successes(state: ClusterState, known: KnownFlow, again: list[str], start: str = "") -> list[str]:
+    """Return those of `steps_to_retry` that can get an attempt. A success stays, unless the retry starts from one."""
+    done = {key for key, step in known.steps.items() if step.state is RunState.SUCCEEDED}
+    if start in done or state.level < REPAIRS_LEVEL:
+        return again
+    once = (Require.ALL_SUCCEEDED, Require.ALL_DONE)
+    return [key for key in again if key not in done or job_of(state, key).definition.require not in once]
 
 
 def waits_for_repair(state: ClusterState, known: KnownFlow) -> bool:

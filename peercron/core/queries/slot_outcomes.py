@@ -11,6 +11,7 @@ from peercron.core.limits import DELETED_JOBS_KEPT, JOBS_MAX, LEDGER_KEPT, LEDGE
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState
+from peercron.core.queries.admission import done_by
 from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.packed_runs import decided_ms_of
 
@@ -50,9 +51,9 @@ def has_succeeded(job_uid: str, outcomes: Sequence[Outcome]) -> bool:
         is_request = "/m" in outcome.run_id
         if is_request and not unwell:
             return True
-        if is_request and outcome.state is RunState.SKIPPED:
+        if is_request and outcome.state is RunState.SKIPPED and not done_by(outcome.reason):
             continue  # `overlap` has skipped the retry, so the flow keeps its outcomes
-        well = outcome.state is RunState.SUCCEEDED or outcome.reason == NOT_NEEDED
+        well = outcome.state is RunState.SUCCEEDED or outcome.reason == NOT_NEEDED or bool(done_by(outcome.reason))
         unwell += is_well[_uid(outcome)] - well
         is_well[_uid(outcome)] = well
     return not unwell

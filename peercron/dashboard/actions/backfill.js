@@ -1,16 +1,20 @@
-// Runs past slots of a job.
+// Runs past slots of a job, and cancels such a backfill.
 
 import { href } from "../lib/address.js";
 import { part, write } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { counted, names, short } from "../lib/text.js";
+import { counted, names, quoted, short } from "../lib/text.js";
 import { DAY, fieldValue, moment, now } from "../lib/time.js";
 import { affected, ask } from "../parts/dialog.js";
 import { checkbox, field, input } from "../parts/fields.js";
+import { notice } from "../parts/layout.js";
 import { nameLink } from "../parts/status.js";
 
 /** @param {string} local */
 const instant = (local) => new Date(local).toJSON()?.replace(".000", "") ?? "";
+
+/** @param {string} slot */
+const slotText = (slot) => moment(slot, { day: true, seconds: Date.parse(slot) % 60000 > 0 });
 
 /**
  * Show the slots of a range, and run them. Needs the scope "run".
@@ -41,7 +45,8 @@ export function backfill(key, range) {
     },
     async preview(values) {
       /** @type {Api.Backfilled} */
-      const { slots, left_out, excluded } = await write(path, { ...bodyOf(values), dry_run: true }, { tries: 3 });
+      const answer = await write(path, { ...bodyOf(values), dry_run: true }, { tries: 3 });
+      const { slots, left_out, excluded, same_day, paused } = answer;
       const left = left_out.length
         ? ` ${counted(left_out.length, "slot has", "slots have")} succeeded or still run.`
         : "";
@@ -51,12 +56,16 @@ export function backfill(key, range) {
         slots.length ? `${counted(slots.length, "slot")} will run.` : "No slot of this range needs to run.",
         left,
         excluded ? ` The job's calendars leave out ${counted(excluded.length, "day")}.` : "",
+        paused ? " The backfill waits until the job is resumed." : "",
       );
+      const warning =
+        same_day &&
+        notice("warn", `${counted(same_day.length, "slot is", "slots are")} on a day that had a success at another time.`);
       const list =
         slots.length > 0 &&
-        affected(slots.map((slot) => ["waiting", moment(slot, { day: true, seconds: Date.parse(slot) % 60000 > 0 })]));
+        affected(slots.map((slot) => ["waiting", slotText(slot)]));
       return {
-        content: [summary, list],
+        content: [summary, warning, list],
         verb: slots.length ? `Backfill ${counted(slots.length, "slot")}` : undefined,
         refused: !slots.length,
       };
@@ -66,5 +75,19 @@ export function backfill(key, range) {
       const { runs } = await write(path, bodyOf(values));
       return [`Started ${counted(runs.length, "run")} of `, nameLink(key, href("job", key, { tab: "runs" }))];
     },
+  });
+}
+
+/** @param {Api.BackfillView} row */
+export function cancelBackfill(row) {
+  const live = row.slots.filter(({ state }) => ["queued", "running"].includes(state));
+  return ask({
+    title: `Cancel this backfill of ${short(row.job)}?`,
+    text: "Its running slots are stopped, and no further slot starts.",
+    content: affected(live.map(({ state, slot }) => [state, slotText(slot)])),
+    verb: "Cancel the backfill",
+    danger: true,
+    command: `backfill cancel ${quoted(row.id)}`,
+    submit: () => write(`/v1/backfills/${part(row.id)}:cancel`).then(() => "The backfill is being cancelled"),
   });
 }

@@ -7,6 +7,7 @@ import { names, short } from "../lib/text.js";
 import { page, tabs } from "../parts/layout.js";
 import { muted } from "../parts/status.js";
 import { definitionCard, detailsCard, header, notices } from "./about.js";
+import { BACKFILLS_SHOWN, backfillsCard } from "./backfills.js";
 import { durationsCard, durationsReader } from "./durations.js";
 import { readReasons, reasonsCard } from "./reasons.js";
 import { compareCard, readComparison, revisionsCard } from "./revisions.js";
@@ -24,26 +25,30 @@ const NEXT_SLOTS = 10;
 export function jobView(name) {
   const path = `/v1/jobs/${part(name)}`;
   const readDurations = durationsReader(path);
+  /** @param {AbortSignal} signal */
+  const readBackfills = (signal) => orProblem(read(`/v1/backfills?job=${part(name)}&limit=${BACKFILLS_SHOWN}`, signal));
   /** @type {Record<string, Tab>} */
   const TABS = {
     async overview(job, signal) {
-      const [durations, runs, reasons, revisions] = await Promise.all([
+      const [durations, runs, reasons, revisions, backfills] = await Promise.all([
         orProblem(readDurations(job, signal)),
         orProblem(readRuns(job, signal, true)),
         orProblem(readReasons(job, signal)),
         orProblem(read(`${path}/revisions`, signal)),
+        readBackfills(signal),
       ]);
       return () => [
-        [durationsCard(job, durations, revisions), runsCard(job, runs, true)],
+        [backfillsCard(backfills, true), durationsCard(job, durations, revisions), runsCard(job, runs, true)],
         [reasonsCard(job, reasons), revisionsCard(job, revisions, true)],
       ];
     },
     async runs(job, signal) {
-      const [runs, slots] = await Promise.all([
+      const [runs, slots, backfills] = await Promise.all([
         orProblem(readRuns(job, signal, false)),
         orProblem(read(`${path}/next?n=${NEXT_SLOTS}`, signal)),
+        readBackfills(signal),
       ]);
-      return () => [runsCard(job, runs, false), nextRunsCard(slots)];
+      return () => [[backfillsCard(backfills, false), runsCard(job, runs, false)], nextRunsCard(slots)];
     },
     async revisions(job, signal) {
       const [revisions, comparison] = await Promise.all([

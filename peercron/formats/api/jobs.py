@@ -372,6 +372,18 @@ class ExcludedDay(TypedDict):
     reason: str
 
 
+class SameDaySuccess(TypedDict):
+    """A slot of a backfill whose day has had a success at another time, for example under an earlier schedule.
+
+    succeeded_slot: the time for which the job has succeeded
+    run: id of that run
+    """
+
+    slot: Instant
+    succeeded_slot: Instant
+    run: str
+
+
 class Backfilled(TypedDict):
     """The slots and the runs of a backfill.
 
@@ -379,6 +391,9 @@ class Backfilled(TypedDict):
     left_out: slots that do not run again, because they have succeeded with all later steps, or are still live
     runs: ids of the runs; empty for a dry run
     excluded: days of the range that the job's calendars leave out, if there are any
+    id: id of the backfill; missing: none was started, or the cluster still has nodes of release 0.4.0
+    paused: true if the backfill waits, or would wait, until its job is resumed
+    same_day: slots that run although their day has had a success, if there are any
     """
 
     job: Key
@@ -386,6 +401,9 @@ class Backfilled(TypedDict):
     left_out: list[Instant]
     runs: list[str]
     excluded: NotRequired[list[ExcludedDay]]
+    id: NotRequired[str]
+    paused: NotRequired[bool]
+    same_day: NotRequired[list[SameDaySuccess]]
 
 
 class JobFilters(Query):

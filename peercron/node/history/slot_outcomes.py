@@ -58,3 +58,17 @@ def _deleted(connection: sqlite3.Connection, job: Job) -> list[Lack]:
         why = "older runs were deleted from the history (--history-max, or `keep` of the job)"
         lacks.append(Lack(why, slots_through_ms=through_ms))
     return lacks
+
+
+def nearest_successes(connection: sqlite3.Connection, job: Job, slots: Sequence[int], within_ms: int) -> dict[int, str]:
+    """Return slot -> run id, for the job's nearest success before and after each of these slots."""
+    found = {}
+    for at_ms in slots:
+        for first_ms, last_ms, order in ((at_ms - within_ms, at_ms - 1, "DESC"), (at_ms + 1, at_ms + within_ms, "ASC")):
+            rows = connection.execute(
+                "SELECT slot_ms, name FROM runs WHERE job = (SELECT id FROM jobs WHERE key = ? AND uid = ?)"  # noqa: S608
+                f" AND slot_ms BETWEEN ? AND ? AND outcome = 0 ORDER BY slot_ms {order} LIMIT 1",
+                (job.key, job.uid, first_ms, last_ms),
+            )
+            found |= {slot_ms: f"{job.uid}/{name or slot_ms}" for slot_ms, name in rows}
+    return found

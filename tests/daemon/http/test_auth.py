@@ -47,6 +47,7 @@ ROUTES_BY_SCOPE = {
         | GET /v1/queues/{namespace}/{name}/items/{id}/result
         | GET /v1/queues/{namespace}/{name}/items/{id} | GET /v1/runs | GET /v1/runs/{id} | GET /v1/runs/{id}/log
         | GET /v1/runs/{id}/log/lines | GET /v1/runs/{id}/log/matches
+        | GET /v1/backfills | GET /v1/backfills/{id}
         | GET /v1/runs/{id}/payload | GET /v1/flows | GET /v1/flows/{id} | GET /v1/flows/{id}:compare
         | GET /v1/alerts | GET /v1/channels | GET /v1/workers | GET /v1/workers/{name} | GET /v1/runs/{id}/shards
         | GET /v1/overview/hosts | GET /v1/runs/{id}/hosts
@@ -76,6 +77,7 @@ ROUTES_BY_SCOPE = {
     "run": """
         POST /v1/jobs/{name}:run | POST /v1/jobs/{name}:pause | POST /v1/jobs/{name}:resume
         | POST /v1/jobs/{name}:failback | POST /v1/jobs/{name}:backfill | POST /v1/runs/{id}:cancel
+        | POST /v1/backfills/{id}:cancel
         | POST /v1/runs/{id}:retry | POST /v1/flows/{id}:retry | POST /v1/flows/{id}:cancel
     """,
     "jobs": """

@@ -191,7 +191,9 @@ async def change_jobs(walk: Walk, size: Size) -> None:
     await walk.ask("POST /v1/jobs", {"name": "moving", "every": "1s", "shell": "true"})
     await walk.ask("POST /v1/plan?draft=1&replaces=moving", {"jobs": [table | {"name": "a", "every": "1s"}]})
     await walk.ask("POST /v1/jobs/moving:move", {"name": "moved"})
-    await walk.ask("POST /v1/jobs/new:backfill", {"from": "2027-01-11T08:00:00Z", "to": "2027-01-15T07:00:00Z"})
+    past = {"from": "2027-01-11T08:00:00Z", "to": "2027-01-15T07:00:00Z"}
+    backfill_id = (await walk.ask("POST /v1/jobs/new:backfill", past))["id"]
+    await walk.each(f"GET /v1/backfills\nGET /v1/backfills/{backfill_id}\nPOST /v1/backfills/{backfill_id}:cancel")
     started = await walk.ask("POST /v1/hooks/hooked", {"data": "x" * 100_000})
     await walk.each(f"""
         GET /v1/runs/{started.get("id")}/payload

@@ -206,7 +206,7 @@ def _short(value: Any) -> str:
     "start",
     metavar="STEP",
     callback=_not_empty,
-    help="Run this step and all after it, whatever their outcome was.",
+    help="Start at this step. If it has succeeded, it and all steps after it run again.",
 )
 @click.option("--dry-run", is_flag=True, help="Only show which steps would run.")
 @common()

@@ -1,4 +1,4 @@
-"""Route of backfills: run a job for slots in the past."""
+"""Routes of backfills: run a job for slots in the past, and list, read and cancel these requests."""
 
 from __future__ import annotations
 
@@ -9,22 +9,27 @@ from aiohttp import web
 from peercron.core.apply.backfill import JUDGED_LEVEL, slots_to_run
 from peercron.core.apply.ledger import run_id_of_request
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands.runs import Backfill
+from peercron.core.commands.runs import Backfill, CancelBackfill
 from peercron.core.limits import QUEUED_SLOTS_MAX
 from peercron.core.model.jobs import Job
+from peercron.core.model.repairs import REPAIRS_LEVEL, BackfillRow
 from peercron.core.queries.runs import find_run
-from peercron.core.reasons import words
+from peercron.core.reasons import coded, words
 from peercron.core.schedule.job_slots import EXCLUDED_DAYS_MAX, SlotRange, slots_in_range
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.interfaces import CLOCK, node_of
-from peercron.daemon.http.request_parameters import fresh_state
+from peercron.daemon.http.request_parameters import fresh_state, with_namespace
+from peercron.daemon.http.response import encoded_list
 from peercron.daemon.http.routes.jobs.jobs import find_job, job_key
-from peercron.errors import ConfigError, Problem
+from peercron.errors import ConfigError, Problem, Refused
+from peercron.formats.api import backfills as backfills_api
 from peercron.formats.api import jobs as api
-from peercron.node.backfill_slots import unsuccessful_slots
+from peercron.formats.api.endpoint import NoFields, NoQuery
+from peercron.node.backfill_slots import SameDay, successes_of_same_day, unsuccessful_slots
 from peercron.units import parse_instant_ms
 from peercron.views import json_rows
+from peercron.views.backfills import backfill_view
 
 
 @serves(api.BACKFILL)
@@ -35,7 +40,7 @@ async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Ba
 
     Slots with a live run are left out. Unless `force` is set, a slot is also left out if it has succeeded with all
     later steps of its flow, or if one of these steps is live. If the ledger and the history no longer tell that, the
-    request is refused with `conflict`. `dry_run` only lists the slots.
+    request is refused with `conflict`. `dry_run` only lists the slots. Steps that have succeeded do not run again.
 
     If the job's runs begin flows, at most `at_once` of these flows run at the same time. If they begin no flows,
     the job's `overlap` decides whether the slots run one after the other.
@@ -49,17 +54,39 @@ async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Ba
         chosen = slots_to_run(state, job, slots, force=body.force)
         command = Backfill(job.key, slots, body.force, body.at_once)
     else:
-        chosen = await unsuccessful_slots(node_of(request), job, slots)
-        command = _judged(state, job, Backfill(job.key, chosen, at_once=body.at_once), judged_index)
+        chosen, old_successes = await unsuccessful_slots(node_of(request), job, slots)
+        old_successes = old_successes if state.level >= REPAIRS_LEVEL else ()
+        command = Backfill(job.key, chosen, at_once=body.at_once, old_successes=old_successes)
+        command = _judged(state, job, command, judged_index)
+    same_day = await successes_of_same_day(node_of(request), job, slots if is_retry else chosen)
     if body.dry_run or not (chosen or is_retry):
-        return Reply(_view(job, found, chosen, []))
+        return Reply(_with_notes(_view(job, found, chosen, []), state, job, same_day))
     done = await commit(request, command)
     runs = [f"{run_id_of_request(job.uid, done.index)}-{number}" for number in range(int(done.value or 0))]
     # Respond with the slots that really got runs. They may differ from the choice above, for example if an earlier try
     # of this request has already created the runs.
     state = node_of(request).state
-    chosen = tuple([run.slot_ms for run_id in runs if (run := find_run(state, run_id)) is not None])
-    return Reply(_view(job, found, chosen, runs), status=202)
+    row = state.backfills.get(run_id_of_request(job.uid, done.index))
+    if row is None:
+        chosen = tuple([run.slot_ms for run_id in runs if (run := find_run(state, run_id)) is not None])
+    view = _view(job, found, row.slots if row is not None else chosen, runs)
+    if row is not None:
+        view["id"] = row.id
+    return Reply(_with_notes(view, state, job, same_day), status=202)
+
+
+def _with_notes(view: api.Backfilled, state: ClusterState, job: Job, same_day: list[SameDay]) -> api.Backfilled:
+    if job.paused and view["slots"] and state.level >= REPAIRS_LEVEL:
+        view["paused"] = True
+    for slot_ms, succeeded_ms, run_id in same_day:
+        if (slot := json_rows.instant(slot_ms)) in view["slots"]:
+            success: api.SameDaySuccess = {
+                "slot": slot,
+                "succeeded_slot": json_rows.instant(succeeded_ms),
+                "run": run_id,
+            }
+            view.setdefault("same_day", []).append(success)
+    return view
 
 
 def _judged(state: ClusterState, job: Job, command: Backfill, index: int) -> Backfill:
@@ -98,3 +125,39 @@ def _slots(request: web.Request, job: Job, body: api.BackfillBody) -> SlotRange:
         most = f"{QUEUED_SLOTS_MAX} slots" if is_full else f"{EXCLUDED_DAYS_MAX} excluded days"
         raise ConfigError([Problem("to", f"more than {most}; must be {json_rows.instant(found.cut_at_ms)} or earlier")])
     return found
+
+
+@serves(backfills_api.LIST)
+async def list_backfills(request: web.Request, query: backfills_api.BackfillsQuery) -> backfills_api.BackfillList:
+    """List the live backfills, and then the last ones that have ended."""
+    state = node_of(request).state
+    uid = None if query.job is None else find_job(state, with_namespace(query.job)).uid
+    rows = [row for row in reversed(state.backfills.values()) if uid in (None, row.job_uid)]
+    rows.sort(key=lambda row: (bool(row.ended_ms), -row.created_ms))
+    views = (backfill_view(state, state.backfills[row.id]) for row in rows[: query.limit] if row.id in state.backfills)
+    return {"backfills": await encoded_list(views)}
+
+
+@serves(backfills_api.GET)
+async def get_backfill(request: web.Request, _: NoQuery) -> backfills_api.BackfillView:
+    """Read a backfill with the state of each slot."""
+    state = node_of(request).state
+    return backfill_view(state, _find(state, request.match_info["id"]))
+
+
+@serves(backfills_api.CANCEL)
+async def cancel_backfill(request: web.Request, _: NoFields) -> Reply[backfills_api.BackfillView]:
+    """Cancel the runs and flows of a backfill that have not ended.
+
+    The response comes at once; the backfill ends when the nodes have stopped its runs.
+    """
+    await commit(request, CancelBackfill(request.match_info["id"]))
+    state = node_of(request).state
+    return Reply(backfill_view(state, _find(state, request.match_info["id"])), status=202)
+
+
+def _find(state: ClusterState, backfill_id: str) -> BackfillRow:
+    row = state.backfills.get(backfill_id)
+    if row is None:
+        raise Refused("not_found", words(coded("no_backfill", backfill_id)))
+    return row

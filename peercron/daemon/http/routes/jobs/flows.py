@@ -16,6 +16,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused as RefusedCommand
 from peercron.core.commands.runs import CancelFlow, RetryFlow
 from peercron.core.model.flow_states import FlowState
+from peercron.core.queries.next_flow_steps import without_successes
 from peercron.core.queries.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows
 from peercron.core.reasons import coded, words
 from peercron.daemon.http.commit import commit
@@ -145,7 +146,8 @@ def _find(state: ClusterState, flow_id: str) -> KnownFlow:
 async def retry_flow(request: web.Request, body: api.FlowRetryBody) -> api.RetriedSteps | Reply[api.ChangedFlow]:
     """Retry a flow: run its unsuccessful steps and all steps after them again, in the same slot.
 
-    With `from`, that step and all steps after it run again, whatever their outcome was. `dry_run` only lists the steps.
+    With `from`, the retry starts at that step. A step that has succeeded runs again only if `from` names such a step.
+    `dry_run` only lists the steps.
     """
     command = RetryFlow(request.match_info["id"], with_namespace(body.from_) if body.from_ else "")
     if not body.dry_run:
@@ -155,7 +157,9 @@ async def retry_flow(request: web.Request, body: api.FlowRetryBody) -> api.Retri
     again = steps_of_retry(state, command)
     if isinstance(again, RefusedCommand):
         raise Refused(again.code.value, words(again.detail), again.index)
-    known, repeated = _find(state, command.flow_id), set(again)
+    known = _find(state, command.flow_id)
+    again = without_successes(state, known, again, command.start)
+    repeated = set(again)
     kept = [key for key in steps_in_order(state, known) if key not in repeated]
     return api.RetriedSteps(flow=command.flow_id, again=list(again), kept=kept)
 

@@ -195,7 +195,8 @@ async def retry_run(request: web.Request, body: api.RunRetryBody) -> api.RunView
     """Retry a run that has ended, or a slot that got no run.
 
     This creates a manual run for the same slot, with the same params if they are still known. The earlier run keeps its
-    outcome. In a flow, all steps after this run are run again too, unless `alone` is set.
+    outcome. In a flow, the steps after this run follow, unless `alone` is set. If another run has succeeded for the
+    slot, the new run is skipped.
     """
     state, run_id = node_of(request).state, request.match_info["id"]
     run = _find_run_view(state, run_id)

@@ -87,7 +87,7 @@ def test_the_command_line_can_backfill_a_job_and_pause_the_cluster(shell: Shell)
     args = ("job", "backfill", "hello", "--from", RANGE["from"], "--to", RANGE["to"])
     assert shell.ok(*args, "--dry-run").splitlines() == [*SLOTS, "3 slots would be run"]
     assert shell.ok(*args, "--dry-run", "--at-once", "2").splitlines()[-1] == "3 slots would be run"
-    assert shell.ok(*args).splitlines()[-1] == "3 slots will be run"
+    assert "3 slots will be run" in shell.ok(*args).splitlines()
     assert shell.ok(*args) == "0 slots will be run; 3 left out (already succeeded or still active)\n"
     assert "the cluster is paused" in shell.ok("pause")
     assert shell.ok("resume") == "the cluster is resumed\n"

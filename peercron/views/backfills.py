@@ -1,0 +1,47 @@
+"""Describes a backfill, and how far each of its slots has come."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.repairs import BackfillRow
+from peercron.core.model.runs import RunState
+from peercron.core.queries.admission import has_begun
+from peercron.views.json_rows import instant
+
+if TYPE_CHECKING:
+    from peercron.formats.api.backfills import BackfillSlot, BackfillState, BackfillView
+
+
+def backfill_view(state: ClusterState, row: BackfillRow) -> BackfillView:
+    """Return the view of a backfill whose job exists."""
+    slots: list[BackfillSlot] = [
+        {"slot": instant(slot_ms), "run": f"{row.id}-{nth}", "state": _state_of_slot(state, row, nth).value}
+        for nth, slot_ms in enumerate(row.slots)
+        if slot_ms  # see `apply.earlier_repairs`
+    ]
+    return {
+        "id": row.id,
+        "job": state.jobs[row.job_uid].key,
+        "state": _state(state, row),
+        "force": row.force,
+        "created_at": instant(row.created_ms),
+        "finished_at": instant(row.ended_ms) if row.ended_ms else None,
+        "slots": slots,
+    }
+
+
+def _state_of_slot(state: ClusterState, row: BackfillRow, nth: int) -> RunState:
+    run = state.runs.get(f"{row.id}-{nth}")
+    if row.outcomes[nth] is not RunState.QUEUED or (run is not None and not has_begun(run)):
+        return row.outcomes[nth]
+    return RunState.RUNNING
+
+
+def _state(state: ClusterState, row: BackfillRow) -> BackfillState:
+    if not row.ended_ms:
+        return "paused" if state.jobs[row.job_uid].paused and not row.cancelled else "running"
+    if all(outcome in (RunState.SUCCEEDED, RunState.SKIPPED) for outcome in row.outcomes):
+        return "succeeded"
+    return "cancelled" if row.cancelled else "failed"
