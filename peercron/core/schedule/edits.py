@@ -46,7 +46,7 @@ def with_trigger(job: Job, trigger: Trigger) -> Job:
 
 def cursor_after_edit(cursor: Cursor, before: Definition, after: Definition, now_ms: int) -> Cursor:
     """Return the cursor of a job whose definition is replaced. A new trigger counts from now on."""
-    if before.trigger == after.trigger and is_leaderless(before) == is_leaderless(after):
+    if before.trigger == after.trigger:
         return cursor
     old, new, backlogs = before.trigger, after.trigger, list(cursor.backlogs)
     after_ms = max(cursor.after_ms, now_ms)

@@ -209,10 +209,10 @@ def test_a_long_backlog_takes_several_commands():
     assert Counter(line.split()[2] for line in ledger(cluster)) == {"missed": 599, "succeeded": 1}
 
 
-def test_a_due_slot_is_missed_if_the_nodes_take_over_the_schedule():
+def test_a_due_slot_is_missed_if_the_nodes_take_over_with_another_trigger():
     cluster = cluster_at("2027-02-08T12:00", definition(trigger=EveryTrigger(HOUR)))
     cluster.now_ms += HOUR
-    cluster.must(PutJob(definition(trigger=EveryTrigger(HOUR), mode=Mode.SLICE, slice_ms=DAY, nodes=("a",))))
+    cluster.must(PutJob(definition(trigger=EveryTrigger(2 * HOUR), mode=Mode.SLICE, slice_ms=DAY, nodes=("a",))))
     cluster.settle()
     assert ledger(cluster) == ["02-08 13 missed due_at_edit"]
 
