@@ -217,7 +217,7 @@ TEXTS: Final[dict[str, str]] = {
     "calendar_not_included": "{0} is not in calendar {1}",
     "calendar_cannot_move": "{0} is excluded, and an edit has left this slot no day to move to",
     "due_at_edit": "the slot was due when an edit took it from the schedule",
-    "calendar_had_turn": "this slot had its turn on {0}, before the calendars were changed",
+    "calendar_had_turn": "this slot had its turn on {0}, before an edit",
     "too_many_expressions": "schedule: must have at most {0} cron expressions",
     "dates_range": "not_before: must be from 1970 to 8999, and so must not_after",
     "dates_order": "not_after: must not be earlier than not_before",
