@@ -19,7 +19,7 @@ from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.triggers import CronTrigger, ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.flow_step_results import earlier_results
-from peercron.core.schedule.slots import slots_between
+from peercron.core.schedule.job_slots import slots_in_range
 from peercron.daemon.overview.activity_report import report_since
 from peercron.node.history.schema import connect_for_reading
 from tests.core.builders import HOUR, definition, finished, info, internal_error, job
@@ -126,7 +126,8 @@ class NightlyCluster:
 
     def backfill(self, name, first_ms, last_ms, **changes):
         row = job(self.state, name)
-        slots = slots_between(row.definition.trigger, first_ms - 1, last_ms, row.uid, 100)
+        cursor, calendars = self.state.cursors[row.uid], self.state.calendars
+        slots = slots_in_range(row, cursor, calendars, first_ms=first_ms, last_ms=last_ms, limit=100).slots
         return self.do(Backfill(row.key, slots, **changes))
 
     def type(self, line):
