@@ -14,7 +14,8 @@ from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import refusal_of_existence
-from peercron.core.queries.runs import newest_slot_ms, runs_of
+from peercron.core.queries.runs import newest_slot_ms, oldest_requested_slot_ms, runs_of
+from peercron.core.queries.slot_outcomes import ledger_lacks_through_ms
 from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_rule, has_moves
 from peercron.core.schedule.edits import (
@@ -84,10 +85,17 @@ def after_edit(
         return edited, _cursor_without_backlogs(state, edited, before, now_ms)
     cursor = cursor_after_edit(cursor, before, definition, now_ms)
     if former := former_calendars((before, state.calendars), (definition, calendars), now_ms):
-        edited = with_former_calendars(edited, former, cursor, newest_slot_ms(state, job.uid))
+        edited = with_former_calendars(edited, former, cursor, _decided_span(state, job))
     if has_moves(edited) and calendar_keys(before) != calendar_keys(definition):
         cursor = replace(cursor, next_ms=None, calendars_index=state.index)
     return edited, cursor
+
+
+def _decided_span(state: ClusterState, job: Job) -> tuple[int, int]:
+    """Return two instants between which are all slots of the job that have a run or a ledger entry."""
+    is_unknown = isinstance(job.definition.trigger, AtTrigger) or ledger_lacks_through_ms(state, job.uid) >= 0
+    first_ms = 0 if is_unknown else oldest_requested_slot_ms(state, job.uid, default=job.created_ms)
+    return first_ms, newest_slot_ms(state, job.uid)
 
 
 def first_cursor_ms(definition: Definition, now_ms: int) -> int:

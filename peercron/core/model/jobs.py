@@ -162,6 +162,8 @@ class FormerCalendars:
     first_day: int
     #: One bit for each day, the lowest bit of the first byte first: whether the calendars included it.
     included: bytes
+    #: No slot before this instant had a run or a ledger entry.
+    first_slot_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -160,6 +160,11 @@ def pack_entry(entry: LedgerEntry) -> bytes:
     return text.encode("utf-8", "surrogatepass")
 
 
+def is_of_request(packed: bytes) -> bool:
+    """Return whether a packed row belongs to a run that a request made, without unpacking it."""
+    return packed.startswith(b'["m')
+
+
 def unpack_entry(job_uid: str, packed: bytes) -> LedgerEntry:
     """Return the entry that `pack_entry` packed."""
     named, slot_ms, outcome, reason, attempts, member, token, *revision, decided_ms = loads(packed)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RECENT_RUNS_KEPT
 from peercron.core.model.runs import Attempt, LedgerEntry, Run, RunState, Shard
-from peercron.core.queries.packed_runs import decided_ms_of, packed_rows_of, unpack_entry, unpack_run
+from peercron.core.queries.packed_runs import decided_ms_of, is_of_request, packed_rows_of, unpack_entry, unpack_run
 
 #: The ledger is in the order in which runs end. The newest slot is among this many entries of scheduled slots.
 _ENTRIES_OUT_OF_ORDER = 8
@@ -101,6 +101,12 @@ def newest_slot_ms(state: ClusterState, job_uid: str) -> int:
         if scheduled == _ENTRIES_OUT_OF_ORDER:
             break
     return max((row.slot_ms for row in rows), default=0)
+
+
+def oldest_requested_slot_ms(state: ClusterState, job_uid: str, *, default: int) -> int:
+    """Return the oldest slot of the live runs and of the requests in the ledger, or `default` if that is older."""
+    entries = [unpack_entry(job_uid, packed) for packed in filter(is_of_request, state.ledger.get(job_uid, ()))]
+    return min([default, *[entry.slot_ms for entry in entries], *[run.slot_ms for run in live_runs(state, job_uid)]])
 
 
 def last_ended_run(state: ClusterState, job_uid: str) -> Run | None:

@@ -86,10 +86,8 @@ def former_calendars(
     return FormerCalendars(now_ms, 0, 0, old.move, first_day, old_bits.to_bytes(_BYTES, "little"))
 
 
-def with_former_calendars(job: Job, former: FormerCalendars, cursor: Cursor, last_slot_ms: int) -> Job:
-    """Return the job with one more edit. `cursor` is that after the edit; `last_slot_ms` the newest decided slot."""
-    last_slot_ms = max([last_slot_ms, *[backlog.through_ms for backlog in cursor.backlogs]])
-    row = FormerCalendars(
-        former.edited_ms, cursor.after_ms, last_slot_ms, former.move, former.first_day, former.included
-    )
+def with_former_calendars(job: Job, former: FormerCalendars, cursor: Cursor, decided: tuple[int, int]) -> Job:
+    """Return the job with one more edit. `cursor` is that after the edit; all decided slots are within `decided`."""
+    last_ms = max([decided[1], *[backlog.through_ms for backlog in cursor.backlogs]])
+    row = dataclasses.replace(former, cursor_ms=cursor.after_ms, first_slot_ms=decided[0], last_slot_ms=last_ms)
     return replace(job, former_calendars=(*job.former_calendars, row)[-FORMER_CALENDARS_KEPT:])

@@ -64,6 +64,8 @@ class _Edit(NamedTuple):
     days: range
     edited: int
     cursor: int
+    #: All decided slots are after the first of these times, and through the second.
+    before_slots: int
     last_slot: int
 
 
@@ -88,7 +90,8 @@ def pins_of(former: tuple[FormerCalendars, ...], moves: Moves, zone: ZoneInfo, d
 
 def _edit(row: FormerCalendars, zone: ZoneInfo) -> _Edit:
     days = range(row.first_day + MOVE_DAYS_MAX, row.first_day + 8 * len(row.included) - MOVE_DAYS_MAX)
-    walls = [wall_reached(zone, at_ms) for at_ms in (row.edited_ms, row.cursor_ms, row.last_slot_ms)]
+    instants = (row.edited_ms, row.cursor_ms, row.first_slot_ms - 1, row.last_slot_ms)
+    walls = [wall_reached(zone, at_ms) for at_ms in instants]
     return _Edit(_former_moves(row.first_day, row.included, row.move), days, *walls)
 
 
@@ -123,8 +126,9 @@ class _Origins:
                 is_held = new != at and self._is_lost(new, edit, after) and (self._has_date(at) or self._has_date(new))
                 at = at if is_held else new
                 continue
-            had_turn = had_turn or ((is_held or before.is_included(at)) and self._is_through(at, edit.last_slot))
-            # A slot that a calendar has skipped follows the edit, but does not run late because of it.
+            is_decided = self._is_through(at, edit.last_slot) and not self._is_through(at, edit.before_slots)
+            had_turn = had_turn or (is_decided and (is_held or before.is_included(at)))
+            # A slot that was skipped, or is older than the job, follows the edit, but does not run late because of it.
             if not had_turn and (self._is_through(new, edit.cursor) or not self._is_through(new, edit.edited)):
                 at, is_held = new, False
         return Pin(self._day, self._first_ms, self._last_ms, at, is_held)

@@ -138,6 +138,17 @@ def test_a_slot_that_had_moved_to_before_the_creation_of_the_job_can_come_back()
     assert ledger(cluster) == ["02-10 09 succeeded"]
 
 
+@pytest.mark.parametrize(("is_backfilled", "expected"), [(False, "01-09"), (True, "01-11")])
+def test_a_slot_before_the_creation_of_the_job_keeps_its_instant_only_after_a_backfill(is_backfilled, expected):
+    cluster = cluster_at("2027-02-08T00:00", moving("0 9 9 * *", Move.NEXT))
+    january = at("2027-01-01T00:00"), at("2027-01-31T00:00")
+    if is_backfilled:
+        cluster.backfill("job", *january)
+    cluster.run_until(at("2027-02-09T12:00"))
+    cluster.must(SetCalendar("closed", ("sun",)))
+    assert slots_now(cluster, *january).slots == (at(f"2027-{expected}T09:00"),)
+
+
 def test_a_day_is_excluded_between_two_of_its_slots():
     row = definition(trigger=CronTrigger("0 9 8 * *", more=("0 15 7 * *",)), exclude=("closed",), move=Move.NEXT)
     cluster = cluster_at("2027-02-06T00:00", row)
