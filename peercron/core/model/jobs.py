@@ -150,7 +150,7 @@ class Definition:
 
 @dataclass(frozen=True, slots=True)
 class FormerCalendars:
-    """The calendars and the `move` of a job until an edit. They keep its slots in place; see `schedule.pins`."""
+    """The calendars, `move` and trigger of a job until an edit. They keep its slots in place; see `schedule.pins`."""
 
     edited_ms: int
     #: The job's cursor after the edit.
@@ -164,6 +164,8 @@ class FormerCalendars:
     included: bytes
     #: No slot before this instant had a run or a ledger entry.
     first_slot_ms: int = 0
+    #: The row says nothing about the days on which this trigger had no slot.
+    trigger: Trigger | None = None
 
 
 @dataclass(frozen=True, slots=True)

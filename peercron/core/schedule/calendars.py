@@ -22,14 +22,22 @@ from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from functools import lru_cache
 
 from peercron.core.limits import CALENDARS_MAX, CALENDARS_PER_JOB_MAX, INSTANT_MS_MAX
-from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.jobs import Definition, FormerCalendars, Job
 from peercron.core.model.policies import Mode, Move
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, Trigger, dates_of, timezone_of
 from peercron.core.portable_text import PORTABLE_LEVEL, quoted
 from peercron.core.reasons import coded
-from peercron.core.schedule.moves import Moves, step_of
-from peercron.core.schedule.pins import NO_PINS, pins_of
-from peercron.core.schedule.slots import Moved, Schedule, depends_on_uid, next_slot
+from peercron.core.schedule.moves import Moves, step_of, target_day
+from peercron.core.schedule.pins import NO_PINS, PINS_KEPT, Pins, pins_of
+from peercron.core.schedule.slots import (
+    Moved,
+    Schedule,
+    ScheduleError,
+    depends_on_uid,
+    next_slot,
+    slots_between,
+    without_dates,
+)
 from peercron.core.schedule.zones import zone_named
 
 WEEKDAYS = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
@@ -43,6 +51,8 @@ SEARCHES_KEPT = 4_096
 DAYS_SEARCHED_MAX = 5 * 366
 #: The search for the next slot on an included day ends after this many slots on other days.
 SLOTS_SEARCHED_MAX = 400
+#: Two triggers share a slot on a day if they share one of its first slots.
+ORIGINS_COMPARED = 24
 #: The search stays clear of the year 10000, which has no dates.
 _LAST_SEARCHED_DAY = date(9999, 12, 1)
 _LAST_SEARCHED_MS = INSTANT_MS_MAX - 7 * 86_400_000
@@ -152,9 +162,63 @@ def schedule_of(job: Job, calendars: Mapping[str, Rules]) -> Schedule:
     definition, trigger = job.definition, job.definition.trigger
     if not has_moves(job):
         return trigger
-    moves, zone = _moves(*_rules_of(definition, calendars), definition.move), zone_named(timezone_of(trigger))
-    pins = pins_of(job.former_calendars, moves, zone, dates_of(trigger)) if job.former_calendars and zone else NO_PINS
+    moves = _moves(*_rules_of(definition, calendars), definition.move)
+    pins = _pins(job.former_calendars, moves, trigger, job.uid) if job.former_calendars else NO_PINS
     return Moved(trigger, moves, pins) if moves.step or pins is not NO_PINS else trigger
+
+
+@lru_cache(maxsize=PINS_KEPT)
+def _pins(former: tuple[FormerCalendars, ...], moves: Moves, trigger: Trigger, uid: str) -> Pins:
+    zone = zone_named(timezone_of(trigger))
+    if zone is None:
+        return NO_PINS
+    triggers = _Triggers(former, trigger, uid)
+    pins = pins_of(former, moves, zone, dates_of(trigger), triggers.had_origin)
+    targets = {day: [target_day(moves, day), *[pin.target for pin in each]] for day, each in pins.by_origin.items()}
+    new_days = {day for day, days in targets.items() if triggers.is_new_and_past(day, max(days))}
+
+    def had_origin(row: FormerCalendars, day: int) -> bool:
+        return triggers.had_origin(row, day) and (day not in new_days or triggers.is_present(row))
+
+    return pins_of(former, moves, zone, dates_of(trigger), had_origin) if new_days else pins
+
+
+class _Triggers:
+    """The present trigger of a job and its former ones. Days are those of the present one."""
+
+    def __init__(self, former: tuple[FormerCalendars, ...], trigger: Trigger, uid: str) -> None:
+        self._present, self._uid = without_dates(trigger), uid
+        #: The other triggers, each with the time of its last edit.
+        self._others = {self._of(row): row.edited_ms for row in former if not self.is_present(row)}
+
+    def is_present(self, row: FormerCalendars) -> bool:
+        return self._of(row) == self._present
+
+    def had_origin(self, row: FormerCalendars, day: int) -> bool:
+        """Return whether the trigger before an edit had a slot on a day, before any move."""
+        origins = self._origins(self._of(row), day, 1)
+        return origins is None or bool(origins)
+
+    def is_new_and_past(self, day: int, last_target: int) -> bool:
+        """Return whether no other trigger had the slots of a day, and these were past when that trigger ended."""
+        edited_ms = max(self._others.values(), default=None)
+        if edited_ms is None or last_target >= day_of(self._present, edited_ms).toordinal() - EPOCH_DAY:
+            return False
+        own, others = self._origins(self._present, day), [self._origins(each, day) for each in self._others]
+        return not any(own is None or each is None or own & each for each in others)
+
+    def _of(self, row: FormerCalendars) -> Trigger:
+        return without_dates(row.trigger or self._present)
+
+    def _origins(self, trigger: Trigger, day: int, limit: int = ORIGINS_COMPARED) -> set[int] | None:
+        """Return the first slots of a day. None: this node cannot read the trigger, but a leader may have."""
+        midnight = datetime.combine(date.fromordinal(EPOCH_DAY + day), time(), zone_of(self._present))
+        begin_ms = int(midnight.timestamp()) * 1_000
+        end_ms = end_of_day_ms(self._present, begin_ms)
+        try:
+            return set(slots_between(trigger, begin_ms - 1, end_ms, self._uid, limit))
+        except ScheduleError:
+            return None
 
 
 def has_moves(job: Job) -> bool:

@@ -81,9 +81,9 @@ def former_calendars(
     changed = old_bits ^ new_bits
     if old.move is None and new.move is None:  # a later `move` only needs to know which slots were skipped
         changed &= (1 << (today + _ZONE_DAYS + 1 - first_day)) - 1
-    if not changed and old.move is new.move:
+    if not changed and old.move is new.move and (old.move is None or old.trigger == new.trigger):
         return None
-    return FormerCalendars(now_ms, 0, 0, old.move, first_day, old_bits.to_bytes(_BYTES, "little"))
+    return FormerCalendars(now_ms, 0, 0, old.move, first_day, old_bits.to_bytes(_BYTES, "little"), trigger=old.trigger)
 
 
 def with_former_calendars(job: Job, former: FormerCalendars, cursor: Cursor, decided: tuple[int, int]) -> Job:

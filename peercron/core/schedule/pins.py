@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import pairwise
@@ -28,7 +28,7 @@ from peercron.core.schedule.dst import LocalTimes
 from peercron.core.schedule.moves import DAY_MS, MovedTimes, Moves, step_of, target_day
 from peercron.core.schedule.zoned_instants import wall_reached
 
-#: Maximum number of cached results of `pins_of`, and of each of its steps.
+#: Maximum number of jobs whose pins are cached, and of cached steps towards them.
 PINS_KEPT: Final = 4_096
 
 
@@ -69,9 +69,17 @@ class _Edit(NamedTuple):
     last_slot: int
 
 
-@lru_cache(maxsize=PINS_KEPT)
-def pins_of(former: tuple[FormerCalendars, ...], moves: Moves, zone: ZoneInfo, dates: tuple[int, int]) -> Pins:
-    """Return the pins of a job. `moves` and `dates` are those of its present definition."""
+def pins_of(
+    former: Sequence[FormerCalendars],
+    moves: Moves,
+    zone: ZoneInfo,
+    dates: tuple[int, int],
+    had_slot: Callable[[FormerCalendars, int], bool],
+) -> Pins:
+    """Return the pins of a job. `moves` and `dates` are those of its present definition.
+
+    `had_slot` says whether the job had an origin on a day until an edit.
+    """
     edits = [_edit(each, zone) for each in former]
     differing = set[int]()
     for edit, after in zip(edits, [*[each.before for each in edits[1:]], moves], strict=True):
@@ -80,8 +88,9 @@ def pins_of(former: tuple[FormerCalendars, ...], moves: Moves, zone: ZoneInfo, d
     walls = (wall_reached(zone, first_ms - 1) if first_ms else None, wall_reached(zone, last_ms) if last_ms else None)
     pins = []
     for day in sorted(differing):
-        found, known = list[Pin](), [edit for edit in edits if day in edit.days]
-        while not found or found[-1].last_ms < DAY_MS - 1:
+        found = list[Pin]()
+        known = [edit for row, edit in zip(former, edits, strict=True) if day in edit.days and had_slot(row, day)]
+        while known and (not found or found[-1].last_ms < DAY_MS - 1):
             found.append(_Origins(day, found[-1].last_ms + 1 if found else 0, walls).follow(known, moves))
         if any(pin.target != target_day(moves, day) for pin in found):
             pins += found

@@ -43,7 +43,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from itertools import islice, takewhile
-from typing import NamedTuple
+from typing import NamedTuple, overload
 from zoneinfo import ZoneInfo
 
 from croniter import CroniterBadDateError, croniter
@@ -101,6 +101,10 @@ class Moved(NamedTuple):
 Schedule = Trigger | Moved
 
 
+@overload
+def without_dates(schedule: Trigger) -> Trigger: ...
+@overload
+def without_dates(schedule: Moved) -> Moved: ...
 def without_dates(schedule: Schedule) -> Schedule:
     """Return the schedule without its first and its last date."""
     if isinstance(schedule, Moved):

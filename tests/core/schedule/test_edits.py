@@ -149,6 +149,39 @@ def test_a_slot_before_the_creation_of_the_job_keeps_its_instant_only_after_a_ba
     assert slots_now(cluster, *january).slots == (at(f"2027-{expected}T09:00"),)
 
 
+def test_a_new_schedule_does_not_inherit_the_held_days_of_the_old_one():
+    cluster = cluster_at("2027-02-01T00:00", moving("0 9 1 * *", Move.NEXT))
+    cluster.run_until(at("2027-02-07T12:00"))
+    for expression in ("0 9 1 * *", "0 9 6 * *"):
+        cluster.must(PutJob(moving(expression, None)))
+    cluster.run_until(at("2027-02-09T00:00"))
+    assert ran(cluster) == ["02-01 09"]
+
+
+def test_the_past_slots_of_a_new_schedule_follow_the_present_calendars():
+    cluster = cluster_at("2027-02-05T00:00", moving("0 8 6 * *", Move.NEXT))
+    cluster.run_until(at("2027-02-09T12:00"))
+    for command in (SetCalendar("closed", ("sun",)), PutJob(moving("0 9 6 * *", Move.NEXT))):
+        cluster.must(command)
+    february = at("2027-02-01T00:00"), cluster.now_ms
+    assert slots_now(cluster, *february).slots == (at("2027-02-06T09:00"),)
+    cluster.backfill("job", *february)
+    cluster.must(SetCalendar("closed", ("sun", "02-20")))
+    assert slots_now(cluster, *february).slots == (at("2027-02-06T09:00"),)
+
+
+def test_a_slot_keeps_its_instant_when_its_schedule_comes_back():
+    cluster = cluster_at("2027-02-05T00:00", moving("0 9 6 * *", Move.NEXT))
+    cluster.run_until(at("2027-02-09T00:00"))
+    for command in (
+        PutJob(moving("0 9 20 * *", Move.NEXT)),
+        SetCalendar("closed", ("sun",)),
+        RollBackJob("default/job"),
+    ):
+        cluster.must(command)
+    assert slots_now(cluster, at("2027-02-01T00:00"), cluster.now_ms).slots == (at("2027-02-08T09:00"),)
+
+
 def test_a_day_is_excluded_between_two_of_its_slots():
     row = definition(trigger=CronTrigger("0 9 8 * *", more=("0 15 7 * *",)), exclude=("closed",), move=Move.NEXT)
     cluster = cluster_at("2027-02-06T00:00", row)
