@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import AsyncIterator
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -212,6 +213,18 @@ async def test_the_locks_of_a_client_in_an_attempt_end_with_the_attempt(client: 
             await client.lock("db", wait=0).acquire()
         await site.node.finish_attempt(run["id"])
         assert await client.lock("db", wait=0).acquire()
+
+
+async def test_a_backfill_is_started_followed_and_cancelled(client: Client, site: Site) -> None:
+    await client.jobs.put("hello", every="1h", shell="true")
+    first, last = (datetime(2027, 1, 15, hour, tzinfo=UTC) for hour in (5, 6))
+    started = await client.jobs.backfill("hello", first, last)
+    assert await client.jobs.backfills("hello") == [await client.jobs.find_backfill(started["id"])]
+    await site.node.finish_attempt(started["runs"][0])
+    assert (await client.jobs.cancel_backfill(started["id"]))["state"] == "running"
+    await site.node.finish_attempt(started["runs"][1], exit_code=1)
+    ended = await client.jobs.find_backfill(started["id"], wait="1m")
+    assert (ended["state"], ended["slots"][0]["state"]) == ("cancelled", "succeeded")
 
 
 async def test_a_flow_is_found_retried_and_cancelled(client: Client, site: Site) -> None:

@@ -132,3 +132,16 @@ async def test_a_step_repeats_only_its_failed_shards(fleet, page):
     run_id = fleet.request("GET", f"/v1/flows/{flow_id}")["steps"][1]["run"]
     await go(page, f"#/run/{quote(run_id, safe='')}", "patch")
     await page.says("#view > .head", "Retry failed shards…")
+
+
+async def test_a_backfill_is_cancelled_on_the_page_of_its_job(fleet, page):
+    add_job(fleet, "bill", "sleep 600", schedule="0 2 * * *")
+    started = fleet.request(
+        "POST", "/v1/jobs/bill:backfill", {"from": "2020-01-01T00:00:00Z", "to": "2020-01-06T00:00:00Z"}
+    )
+    await go(page, "#/job/default%2Fbill", "bill")
+    await page.says("table[aria-label=Backfills]", "4 queued")
+    await page.click("table[aria-label=Backfills] button", "Cancel…")
+    await confirm(page, "Cancel the backfill")
+    await page.wait("!document.querySelector('table[aria-label=Backfills]')")
+    assert fleet.request("GET", f"/v1/backfills/{started['id']}")["state"] == "cancelled"

@@ -83,6 +83,11 @@ SCRIPT = """
     job pause extra
     job resume extra
     job backfill extra --from 2020-01-01T00:00:00Z --to 2020-01-02T00:00:00Z --dry-run
+    job pause extra
+    job backfill extra --from 2020-01-01T00:00:00Z --to 2020-01-02T00:00:00Z
+    backfill list
+    backfill show {id}
+    backfill cancel {id}
     job failback server
     job revisions extra
     job revisions extra 1

@@ -12,6 +12,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.event_statistics import label_for
 from peercron.core.model.jobs import Job
+from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.queries.packed_runs import decided_ms_of, is_silent, unpack_entry
 from peercron.core.queries.slot_outcomes import live_slots
@@ -45,7 +46,7 @@ class Slots:
 def recent_slots(state: ClusterState, job: Job, since_ms: int) -> Slots:
     """Return the slots that ended since an instant, and the series of failures that leads up to that instant."""
     slots, found = Slots(live=live_slots(state, [job])), dict[int, OpenSlot]()
-    cancelled = dict[int, str]()
+    cancelled, due = dict[int, str](), set[int]()
     has_passed_success = False
     for packed in reversed(state.ledger.get(job.uid, ())):
         if has_passed_success and decided_ms_of(packed) < since_ms:
@@ -54,17 +55,20 @@ def recent_slots(state: ClusterState, job: Job, since_ms: int) -> Slots:
             continue
         entry = unpack_entry(job.uid, packed)
         slot_ms = entry.slot_ms
+        if not entry.manual or backfill_of(entry.run_id):
+            due.add(slot_ms)
         if entry.outcome is RunState.SUCCEEDED or (entry.reason == NOT_NEEDED and slot_ms not in found):
             slots.done.add(slot_ms)
             has_passed_success = has_passed_success or not entry.manual
         elif entry.outcome in FAILURES or _is_missed(entry):
             run_id = cancelled.get(slot_ms, entry.run_id)
-            slot = found.setdefault(slot_ms, OpenSlot(slot_ms, run_id, entry.outcome not in FAILURES))
-            slot.is_due = slot.is_due or not entry.manual or "-" in entry.run_id.partition("/")[2]
+            found.setdefault(slot_ms, OpenSlot(slot_ms, run_id, entry.outcome not in FAILURES))
             has_passed_success = False
             since_ms = min(since_ms, slot_ms) if entry.manual else since_ms  # an earlier run may have done this slot
         elif entry.attempts:
             cancelled.setdefault(slot_ms, entry.run_id)
+    for slot in found.values():
+        slot.is_due = slot.slot_ms in due
     newest_done_ms = max(slots.done, default=-1)
     # A later success does the work of a run that somebody started by hand.
     undone = [slot for slot in found.values() if slot.is_due or slot.slot_ms > newest_done_ms]

@@ -1,7 +1,7 @@
 """The note of a repair: the successes that it repeats, and the pauses that would stop it.
 
-A step that runs in any case, such as a clean-up, runs again after a repeated step. No request avoids that without
-leaving the flow unfinished, so the advice names such steps.
+A step with require = any_succeeded runs for each success before it, so it runs again after a repair. Below
+REPAIRS_LEVEL, so does a step that runs in any case, such as a clean-up. The advice names such steps.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Require
+from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.jobs_of_flow import first_job
@@ -40,18 +41,24 @@ def with_note(state: ClusterState, repair: Repair) -> Repair:
         entry = find_entry(state, repair.run)
         steps, slots = dict(known.steps) if known else {}, {entry.slot_ms} if entry else set()
         started = [repair.job]
-    elif isinstance(repair, Backfill) and repair.job in state.followers:
+    elif isinstance(repair, Backfill):
         started, slots = [repair.job], {parse_instant_ms(repair.first_slot), parse_instant_ms(repair.last_slot)}
     elif isinstance(repair, ReplayQueue) and repair.job and job_of(state, repair.job).paused:
         return replace(repair, note=f"first resume {short_name(repair.job)}")
     else:
         return repair
     reached = list(_jobs_that_run(state, started, slots, steps))
-    # A pause does not stop the job that the request names.
+    # A pause does not stop the job that a retry names.
     later = [job for job, _ in reached if job.key != repair.job]
-    paused = [short_name(job.key) for job in later if job.paused]
+    is_admitted = state.level >= REPAIRS_LEVEL
+    waiting = [job for job, _ in reached] if is_admitted and isinstance(repair, Backfill) else later
+    paused = [short_name(job.key) for job in waiting if job.paused]
     resume = ["the cluster"] * bool(state.paused and later) + paused
-    repeated = [short_name(job.key) for job, is_done in reached if is_done]
+    repeated = [
+        short_name(job.key)
+        for job, is_done in reached
+        if is_done and (job.definition.require is Require.ANY_SUCCEEDED or not is_admitted)
+    ]
     notes = [f"first resume {first_names(resume)}"] * bool(resume)
     notes += [f"also repeats {first_names(repeated)}, which had succeeded"] * bool(repeated)
     return replace(repair, note="; ".join(notes))

@@ -21,6 +21,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.joins import UpstreamEnd
 from peercron.core.model.message_queues import Item
 from peercron.core.model.policies import Mode, Overlap, Require
+from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import TIMED
@@ -30,9 +31,11 @@ from peercron.core.queries.joins import find_night, has_schedule, job_of, outcom
 from peercron.core.queries.late_results import LATE_SUCCESS_LEVEL, has_succeeded_late, is_shard_done
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
+from peercron.core.queries.packed_runs import slot_ms_of, unpack_entry
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
 from peercron.core.queries.revisions import find_revision
 from peercron.core.queries.runs import find_entry, find_run, live_runs
+from peercron.core.queries.unfinished_flows import Cause, cause_of
 from peercron.core.schedule.job_slots import slots_in_range
 from peercron.core.schedule.pairing import nearest_slot
 from peercron.core.schedule.slots import ScheduleError
@@ -105,7 +108,7 @@ def _slots_of_backfill(state: ClusterState, job: Job, slots: Slots, wanted: list
     """Return the newest open slots, newest first, whose range has no other slot that a backfill would run.
 
     A backfill leaves out successes and excluded days. But it runs a slot that a pause has skipped, all shards of a
-    slot, and the first step of a flow whose later step has failed.
+    slot, and a flow whose later step has failed.
     """
     by_slot = {slot.slot_ms: slot for slot in wanted}
     last_ms = wanted[0].slot_ms
@@ -156,10 +159,21 @@ def _may_be_partly_done(state: ClusterState, job: Job, run_id: str) -> bool:
     return entry.attempts > (0 if entry.manual else 1)  # a retry may have left out shards that had succeeded
 
 
+def _last_tried(state: ClusterState, job: Job, run_id: str) -> str:
+    """Return the run that knows which shards of the slot are done. That is an older one if this run never began."""
+    entry = find_entry(state, run_id) if job.definition.mode is Mode.PARALLEL else None
+    if entry is None or entry.attempts:
+        return run_id
+    alike = [unpack_entry(job.uid, each) for each in state.ledger[job.uid] if slot_ms_of(each) == entry.slot_ms]
+    tried = [each for each in alike if each.attempts]
+    is_open = tried and all(each.outcome is not RunState.SUCCEEDED for each in tried)
+    return tried[-1].run_id if is_open and _may_be_partly_done(state, job, tried[-1].run_id) else run_id
+
+
 def _is_in_the_way(state: ClusterState, job: Job) -> bool:
     """Return whether a live run would make the cluster skip a retry, or would be cancelled by it."""
-    is_replaced = job.definition.overlap is Overlap.REPLACE and job.uid in state.live_runs
-    return is_replaced or bool(overlap_obstacle(state, job))
+    replaces = job.definition.overlap is Overlap.REPLACE and state.level < REPAIRS_LEVEL
+    return (replaces and job.uid in state.live_runs) or bool(overlap_obstacle(state, job, is_retry=True))
 
 
 def repair_of_run(state: ClusterState, job: Job, run_id: str) -> Repair:
@@ -194,13 +208,16 @@ def _retry_in_flow(state: ClusterState, known: KnownFlow) -> Repair | None:
         return None
     for key in again:  # a retry of the flow would run all shards of these steps
         step = known.steps.get(key)
-        if step is not None and step.run_id and _may_be_partly_done(state, job_of(state, key), step.run_id):
-            return _retry(state, job_of(state, key), step.run_id)
+        job = job_of(state, key)
+        run_id = _last_tried(state, job, step.run_id) if step is not None and step.run_id else ""
+        if run_id and _may_be_partly_done(state, job, run_id):
+            return _retry(state, job, run_id)
     return RetryFlow(known.flow.job_key, known.flow.id)
 
 
 def _retry(state: ClusterState, job: Job, run_id: str) -> Repair:
     """Return the retry of one run, without regard to the other steps of its flow."""
+    run_id = _last_tried(state, job, run_id)
     run, entry = find_run(state, run_id), find_entry(state, run_id)
     if not takes_requests(job) or _is_in_the_way(state, job):
         return Look(job=job.key)
@@ -242,7 +259,15 @@ def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> Repair:
         return repair_of_flow(state, known)
     if of_first is not None and of_first.outcome is not RunState.SUCCEEDED:
         return _retry(state, first, of_first.run_id)
-    if own is not None:  # the flow is no longer kept, or an edit has moved the job to this flow
+    lacks_upstream = (
+        own is not None
+        and of_first is None
+        and own.outcome is RunState.SKIPPED
+        and cause_of(own.reason) is Cause.UPSTREAM
+    )
+    if own is not None and not (
+        lacks_upstream and allows_backfill(first)
+    ):  # the flow is no longer kept, or an edit has moved the job to this flow
         return _retry(state, job, own.run_id)
     return backfill_of_step(state, key, slot_ms, slot_ms)
 

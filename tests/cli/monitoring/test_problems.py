@@ -228,18 +228,18 @@ def views_without(cluster: TroubledCluster, note: str, *more: str) -> list[str]:
     return [view for view, text in texts.items() if note not in " ".join(text.split())]
 
 
-@pytest.mark.parametrize(("failing", "repeated"), [("load", ["mail", "file"]), ("rates", ["invoice"])])
+@pytest.mark.parametrize(("failing", "repeated"), [("load", ["each"]), ("rates", [])])
 def test_all_views_name_the_successes_that_a_repair_repeats(cluster: TroubledCluster, failing, repeated) -> None:
     cluster.add(
         *(definition("extract", trigger=HOURLY), step("load", "extract"), definition("rates", trigger=HOURLY)),
         *(step("mail", "load", require=Require.ALL_DONE), step("file", "mail")),
         *(step("undo", "load", require=Require.ANY_FAILED), step("tell", "undo")),
         step("invoice", "extract", "rates", require=Require.ALL_DONE),
+        step("each", "extract", "load", require=Require.ANY_SUCCEEDED),
     )
     command = fail_once(cluster, failing)
-    note = f"{command} # also repeats {', '.join(repeated)}, which had succeeded"
-    assert views_without(cluster, note) == []
-    assert "# also repeats" in cluster.run("peercron flow list").output
+    assert views_without(cluster, command + " # also repeats each, which had succeeded" * len(repeated)) == []
+    assert ("# also repeats" in cluster.run("peercron flow list").output) == bool(repeated)
     repair(cluster, command)
     assert [name for (name, *_), times in cluster.successes.items() if times > 1] == repeated
 
@@ -326,11 +326,12 @@ def test_a_step_that_has_left_its_flow_is_not_retried_after_its_success(cluster:
     assert [times for (name, *_), times in cluster.successes.items() if name == "load"] == [1]
 
 
-def test_the_note_names_a_job_that_has_become_a_later_step_since_its_success(cluster: TroubledCluster) -> None:
+def test_no_repair_repeats_a_job_that_has_become_a_later_step_since_its_success(cluster: TroubledCluster) -> None:
     cluster.add(*JOBS["runs"])
-    fail_once(cluster, "sync")
+    command = fail_once(cluster, "sync")
     cluster.add(step("backup", "sync"))
-    assert views_without(cluster, "also repeats backup") == []
+    repair(cluster, command)
+    assert set(cluster.successes.values()) == {1}
 
 
 def test_the_run_of_an_item_is_not_retried_when_its_job_no_longer_takes_items(cluster: TroubledCluster) -> None:

@@ -117,6 +117,8 @@ def test_no_repair_replaces_a_live_run() -> None:
     _, last = run_slots(state, "xx")
     assert repair(state) == RetryRun(KEY, last), "this policy allows no backfill"
     fired(state, NOW + 3 * SECOND)
+    assert repair(state) == RetryRun(KEY, last), "the retry waits for the live run"
+    state.level = 4
     assert repair(state) == Look(job=KEY)
 
 
@@ -283,6 +285,8 @@ def test_the_note_names_the_successes_that_run_again_and_the_pauses_in_the_way(i
     end_attempts(state, lambda run: run.job_key == KEY)
     if not is_kept:
         state.ended_flows.clear()
+    assert repair(state).note == ""
+    state.level = 4
     assert repair(state).note == "also repeats mail, which had succeeded"
     for key in (KEY, "default/load", "default/undo"):
         done(state, PauseJob(key))
@@ -297,6 +301,9 @@ def test_the_note_of_a_backfill_names_the_successes_of_its_flows() -> None:
         end_attempts(state, lambda run: run.job_key == KEY)
     state.ended_flows.clear()
     state.ended_runs.clear()
+    done(state, PauseJob(KEY))
+    assert (repair(state).kind, repair(state).note) == ("backfill", "first resume job")
+    state.level = 4
     assert (repair(state).kind, repair(state).note) == ("backfill", "also repeats mail, which had succeeded")
 
 

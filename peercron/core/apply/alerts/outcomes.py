@@ -108,6 +108,13 @@ def _note_run(state: ClusterState, job: Job, run: Run, entry: LedgerEntry) -> No
             why = coded("flapping_runs", streak.runs.count(FAILURE), len(streak.runs), reason)
             open_problem(state, ProblemKind.FLAPPING, job.key, run_id=run.id, reason=why)
         _open_failure(state, job, ProblemKind.FAILED, run_id=run.id, reason=reason, slot_ms=run.slot_ms)
+    elif run.state is RunState.SKIPPED:  # only a repetition of the slot's success can have failed
+        failed = problem_of(state, ProblemKind.FAILED, job.key)
+        over = [failed] if failed is not None and failed.slot_ms == run.slot_ms else []
+        close_problems(
+            state, over + _limits_kept_again(state, job), coded("over_succeeded", run.done_by), is_well=False
+        )
+        return
     elif first_code(run.reason) in _HELD_UP:
         note_skipped_slot(state, job, entry)
     else:

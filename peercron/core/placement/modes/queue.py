@@ -17,6 +17,7 @@ from peercron.core.placement.modes.single import hash_weight, least_loaded, live
 from peercron.core.placement.result import Choice, preferred_members
 from peercron.core.placement.suspect_members import without_suspects
 from peercron.core.placement.workers import ring, takes_any_worker
+from peercron.core.queries.admission import is_under_way
 from peercron.core.queries.capacity import limit_on_node, live_attempts_of
 from peercron.core.queries.queue_item_runs import queue_index, run_to_continue, waits_in_queue
 from peercron.core.queries.workers import worker_index
@@ -27,12 +28,14 @@ def free_capacity(state: ClusterState, job: Job) -> int:
     """Return how many more queue items the job can process now.
 
     In mode queue, each run has its own item. While this item waits in the queue, the run does not count against the
-    job's concurrency limits. For a group of workers, the count may stop at TAKEN_PER_JOB_MAX.
+    job's concurrency limits, nor does a repair that waits for its turn. For a group of workers, the count may stop at
+    TAKEN_PER_JOB_MAX.
     """
     limits, live = job.definition.concurrency, state.live_runs.get(job.uid, ())
     if len(live) >= LIVE_RUNS_PER_JOB_MAX and not _is_own(state, job):
         return 0
     busy = [run for run_id in live if not waits_in_queue(run := state.runs[run_id])]
+    busy = [run for run in busy if not run.is_repair or is_under_way(run) or run.id in state.unplaced]
     waiting = sum(run.live_attempt is None for run in busy)
     consumers = _consumers(state, job, waiting + TAKEN_PER_JOB_MAX)
     free = sum(

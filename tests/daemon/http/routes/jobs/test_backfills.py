@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from peercron.cli.errors import FAILED, NOT_FOUND
 from peercron.core.apply import ledger
 from peercron.core.commands.runs import Backfill, PlaceRun, RetryFlow, RunJob
 from peercron.core.model.runs import AttemptState, RunState
@@ -182,14 +183,14 @@ async def test_a_success_stays_one_after_a_failed_forced_run_and_after_a_new_ste
     assert await due(site) == []
 
 
-async def test_successes_of_different_flows_do_not_add_up(site: Site) -> None:
+async def test_a_second_backfill_runs_only_the_steps_that_the_first_has_left_undone(site: Site) -> None:
     await site.put_job(every="1h")
     for name in ("left", "right"):
         await site.put_job(name, every=None, after=["hello"])
     for name in ("left", "right"):
         await fill(site)
         await end_runs(site, failing=name)
-    assert await due(site) == SLOTS
+    assert await due(site) == [], "`right` had succeeded, so it could not fail"
 
 
 @pytest.mark.usefixtures("small_ledger")
@@ -201,6 +202,7 @@ async def test_the_history_knows_the_slots_that_the_ledger_has_dropped(site: Sit
     await end_runs(site, failing="load")
     await push_out_of_ledger(site)
     assert await due(site) == (await fill(site)).json["slots"] == SLOTS[1:]
+    assert [run.job_key for run in site.node.state.runs.values() if run.attempts] == ["default/load"]
 
 
 def lose_history(site: Site, how: str) -> None:
@@ -270,3 +272,34 @@ async def test_a_retry_that_was_skipped_does_not_count(site: Site) -> None:
     await site.node.do(RetryFlow(first, "default/load"))
     await end_runs(site)
     assert await due(site) == SLOTS[1:]
+
+
+@pytest.mark.parametrize("dry_run", [True, False])
+async def test_the_answer_names_the_days_that_had_a_success_under_the_old_schedule(site: Site, dry_run: bool) -> None:
+    days = {"from": "2027-01-12T00:00:00Z", "to": "2027-01-14T12:00:00Z"}
+    await site.put_job(every=None, schedule="0 2 * * *")
+    (run_id,) = (await fill(site, **days | {"to": "2027-01-12T12:00:00Z"})).json["runs"]
+    await end_runs(site)
+    await site.put_job(every=None, schedule="30 2 * * *")
+    assert (await fill(site, **days, dry_run=dry_run)).json.get("same_day") == [
+        {"slot": "2027-01-12T02:30:00.000Z", "succeeded_slot": "2027-01-12T02:00:00.000Z", "run": run_id}
+    ]
+
+
+async def test_the_other_slots_of_a_day_are_no_reason_for_a_warning(site: Site) -> None:
+    await site.put_job(every="1h")
+    await fill(site, to=SLOTS[0])
+    await end_runs(site)
+    assert "same_day" not in (await fill(site)).json
+
+
+def test_the_command_line_lists_follows_and_cancels_a_backfill(shell: Shell) -> None:
+    shell.ok("job", "add", "hello", "--every", "1h", "--shell", "true", "--paused")
+    said = shell.ok("job", "backfill", "hello", "--from", RANGE["from"], "--to", RANGE["to"])
+    (row,) = shell.json("backfill", "list", "--job", "hello")
+    assert ("peercron job resume hello" in said, f"peercron backfill cancel {row['id']}" in said) == (True, True)
+    assert "waits until its job is resumed (3 queued)" in shell.ok("backfill", "show", row["id"])
+    assert shell.ok("backfill", "cancel", row["id"]) == f"backfill {row['id']} of hello: cancelled (3 cancelled)\n"
+    assert "3 cancelled" in shell.ok("backfill", "list")
+    codes = [shell("backfill", *args).exit_code for args in (("show", row["id"], "--wait"), ("show", "1/m1"))]
+    assert codes == [FAILED, NOT_FOUND]

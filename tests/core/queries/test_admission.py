@@ -1,0 +1,267 @@
+"""The work of a slot is done once, and a repair never costs a scheduled slot."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
+from peercron.core.commands.members import OpenSession
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import Backfill, CancelBackfill, CancelRun, RetryFlow, RunJob
+from peercron.core.model.policies import Concurrency, FlowPolicy, Mode, Overlap, Require
+from peercron.core.model.runs import AttemptState, RunState
+from peercron.core.queries.runs import find_entry
+from peercron.core.reasons import parts_of
+from tests.core.apply.flows.nightly_cluster import DAY, MONDAY, NightlyCluster, name_of, scheduled, step
+from tests.core.builders import HOUR, info
+from tests.core.invariants import violations
+
+NIGHTS = tuple(MONDAY + n * DAY + 2 * HOUR for n in range(3))
+TONIGHT = NIGHTS[-1] + DAY
+BILL = "default/bill"
+
+
+def after_three_failures(*later, failing="bill", level=5, **changes):
+    """Return a cluster at noon after three failed nights. From then on, runs go on until `finish`."""
+    cluster = NightlyCluster(None, scheduled("bill", "0 2 * * *", **changes), *later, level=level)
+    cluster.fail(failing, *NIGHTS)
+    cluster.run_until(NIGHTS[-1] + 10 * HOUR)
+    cluster.outcome = lambda run: None
+    return cluster
+
+
+def finish(cluster):
+    assert violations(cluster.state) == []
+    cluster.outcome = lambda run: AttemptState.SUCCEEDED
+    cluster.settle()
+    assert violations(cluster.state) == []
+
+
+def successes(cluster, name="bill"):
+    return [row.slot_ms for row in cluster.rows(name) if row.outcome == "succeeded"]
+
+
+def failure(cluster, night, name="bill"):
+    return next(row for row in cluster.rows(name) if row.slot_ms == night and row.outcome == "failed")
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {},
+        {"overlap": Overlap.QUEUE_ONE},
+        {"overlap": Overlap.QUEUE_ALL},
+        {"overlap": Overlap.ALLOW, "concurrency": Concurrency(per_job=1)},
+        {"flow": FlowPolicy(Overlap.FORBID)},
+        {"flow": FlowPolicy(Overlap.QUEUE_ONE)},
+    ],
+)
+def test_slots_wait_for_a_backfill_and_go_before_the_rest_of_it(changes):
+    cluster = after_three_failures(**changes)
+    cluster.must(Backfill(BILL, NIGHTS))
+    cluster.run_until(TONIGHT + DAY + HOUR)
+    finish(cluster)
+    assert successes(cluster) == [NIGHTS[0], TONIGHT, TONIGHT + DAY, *NIGHTS[1:]]
+
+
+def test_a_slot_runs_although_a_backfill_has_filled_the_queue():
+    cluster = after_three_failures(overlap=Overlap.QUEUE_ALL)
+    cluster.must(Backfill(BILL, (MONDAY - 200 * DAY,)))
+    cluster.must(Backfill(BILL, tuple(range(MONDAY - 100 * DAY, MONDAY, DAY))))
+    cluster.run_until(TONIGHT + HOUR)
+    finish(cluster)
+    assert successes(cluster).index(TONIGHT) == 1
+
+
+def test_a_step_of_tonight_waits_for_that_of_a_retry():
+    cluster = after_three_failures(step("send", "bill"), failing="send")
+    cluster.outcome = lambda run: AttemptState.SUCCEEDED if run.job_key == BILL else None
+    cluster.must(RetryFlow(failure(cluster, NIGHTS[0], "send").flow))
+    cluster.run_until(TONIGHT + HOUR)
+    finish(cluster)
+    assert successes(cluster, "send") == [NIGHTS[0], TONIGHT]
+
+
+@pytest.mark.parametrize("changes", [{"overlap": Overlap.REPLACE}, {"flow": FlowPolicy(Overlap.REPLACE)}])
+def test_a_retry_replaces_no_slot(changes):
+    cluster = after_three_failures(**changes)
+    cluster.run_until(TONIGHT + HOUR)
+    cluster.state.ended_flows.clear()
+    cluster.must(RunJob(BILL, again=failure(cluster, NIGHTS[0]).run_id))
+    finish(cluster)
+    assert successes(cluster) == [TONIGHT, NIGHTS[0]]
+
+
+def test_the_slot_of_another_job_passes_a_backfill_in_their_pool():
+    cluster = NightlyCluster(
+        None,
+        *[
+            scheduled(name, at, pool="db", overlap=Overlap.ALLOW)
+            for name, at in (("bill", "0 2 1 1 *"), ("a", "0 2 * * *"))
+        ],
+    )
+    cluster.must(SetPool("db", 1))
+    cluster.outcome = lambda run: None
+    cluster.must(Backfill(BILL, (DAY, 2 * DAY, 3 * DAY)))
+    cluster.run_until(NIGHTS[0] + HOUR)
+    finish(cluster)
+    assert [name for name, _, _ in cluster.seen] == ["bill", "a", "bill", "bill"]
+
+
+@pytest.mark.parametrize("overlap", [Overlap.QUEUE_ALL, Overlap.ALLOW])
+@pytest.mark.parametrize("retry_first", [False, True])
+@pytest.mark.parametrize("later", [(), (step("send", "bill"),)])
+def test_a_retry_beside_a_backfill_bills_each_night_once(overlap, retry_first, later):
+    cluster = after_three_failures(*later, overlap=overlap)
+    cluster.must(Backfill(BILL, NIGHTS))
+    cluster.must(RunJob(BILL, again=failure(cluster, NIGHTS[0 if retry_first else 2]).run_id))
+    cluster.settle()
+    assert max(Counter(run.slot_ms for run in cluster.state.runs.values() if run.attempts).values()) == 1
+    finish(cluster)
+    for name in ("bill", "send")[: 1 + len(later)]:
+        assert sorted(successes(cluster, name)) == list(NIGHTS)
+    (skipped,) = [row for row in cluster.rows("bill") if row.outcome == "skipped"]
+    code, doer = parts_of(skipped.reason)
+    assert (code, find_entry(cluster.state, doer).outcome) == ("done_by", RunState.SUCCEEDED)
+    assert cluster.state.problems == {}
+
+
+def test_a_waiting_retry_does_the_work_if_the_run_before_it_fails():
+    cluster = after_three_failures(overlap=Overlap.ALLOW)
+    first, _ = [cluster.must(RunJob(BILL, again=failure(cluster, NIGHTS[0]).run_id)) for _ in range(2)]
+    cluster.outcome = lambda run: AttemptState.FAILED if run.id == first else AttemptState.SUCCEEDED
+    cluster.settle()
+    assert successes(cluster) == [NIGHTS[0]]
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+def test_a_slot_that_a_backfill_has_taken_before_the_leader_runs_once(has_ended):
+    cluster = after_three_failures(step("send", "bill"), overlap=Overlap.ALLOW)
+    cluster.now_ms = TONIGHT
+    cluster.must(Backfill(BILL, (TONIGHT,)))
+    cluster.outcome = lambda run: AttemptState.SUCCEEDED if has_ended else None
+    while cluster._end_a_run():
+        pass
+    cluster.settle()
+    finish(cluster)
+    assert successes(cluster) == successes(cluster, "send") == [TONIGHT]
+
+
+def test_only_force_and_the_retry_of_a_success_repeat_it():
+    cluster = after_three_failures(step("send", "bill"))
+    failed = failure(cluster, NIGHTS[0])
+    finish(cluster)
+    success = cluster.must(RunJob(BILL, again=failed.run_id))
+    for command, times in (
+        (RunJob(BILL, again=failed.run_id), 1),
+        (RunJob(BILL, again=success), 2),
+        (RetryFlow(failed.flow, BILL), 3),
+        (Backfill(BILL, NIGHTS[:1], force=True), 4),
+    ):
+        cluster.settle()
+        cluster.must(command)
+        cluster.settle()
+        assert successes(cluster) == successes(cluster, "send") == [NIGHTS[0]] * times
+
+
+def test_the_retry_of_a_failed_repetition_ends_its_problem():
+    cluster = after_three_failures()
+    finish(cluster)
+    success = cluster.must(RunJob(BILL, again=failure(cluster, NIGHTS[2]).run_id))
+    cluster.settle()
+    cluster.fail("bill", NIGHTS[2])
+    repetition = cluster.must(RunJob(BILL, again=success))
+    cluster.settle()
+    assert cluster.state.problems
+    cluster.must(RunJob(BILL, again=repetition))
+    assert (successes(cluster), cluster.state.problems) == ([NIGHTS[2]], {})
+
+
+@pytest.mark.parametrize("by_backfill", [False, True])
+def test_a_repair_of_a_flow_repeats_no_step_that_has_succeeded(by_backfill):
+    later = step("send", "bill"), step("tidy", "send", require=Require.ALL_DONE)
+    cluster = after_three_failures(*later, failing="send")
+    backfill = Backfill(BILL, NIGHTS[2:], judged_index=cluster.state.index)
+    cluster.must(backfill if by_backfill else RetryFlow(failure(cluster, NIGHTS[2], "send").flow))
+    finish(cluster)
+    assert [successes(cluster, name).count(NIGHTS[2]) for name in ("bill", "send", "tidy")] == [1, 1, 1]
+    assert cluster.runs("send")[-1] == (NIGHTS[2], {"bill": NIGHTS[2]}), "the step gets the result of the success"
+    assert cluster.state.problems == {}
+
+
+def test_a_handler_runs_for_each_failure():
+    later = step("send", "bill"), step("undo", "send", require=Require.ANY_FAILED)
+    cluster = after_three_failures(*later, failing="send")
+    finish(cluster)
+    cluster.fail("send", NIGHTS[0])
+    cluster.must(RetryFlow(failure(cluster, NIGHTS[0], "send").flow))
+    cluster.settle()
+    assert successes(cluster, "undo").count(NIGHTS[0]) == 2
+
+
+def test_requests_of_the_same_instant_are_not_the_same_work():
+    cluster = NightlyCluster(None, step("bill", overlap=Overlap.ALLOW))
+    cluster.outcome, ids = lambda run: AttemptState.FAILED, []
+    for _ in range(2):
+        cluster.now_ms = MONDAY
+        ids.append(cluster.must(RunJob(BILL)))
+    cluster.settle()
+    finish(cluster)
+    for run_id in ids * 2:
+        cluster.must(RunJob(BILL, again=run_id))
+        cluster.settle()
+    assert successes(cluster) == [MONDAY + 1] * 2
+
+
+@pytest.mark.parametrize("changes", [{}, {"overlap": Overlap.ALLOW}, {"flow": FlowPolicy(Overlap.QUEUE_ALL)}])
+def test_a_backfill_waits_while_its_job_is_paused(changes):
+    cluster = after_three_failures(**changes)
+    cluster.must(Backfill(BILL, NIGHTS))
+    cluster.must(PauseJob(BILL))
+    finish(cluster)
+    assert successes(cluster) == [NIGHTS[0]]
+    cluster.must(ResumeJob(BILL))
+    finish(cluster)
+    assert successes(cluster) == list(NIGHTS)
+
+
+def test_in_mode_queue_a_backfill_puts_one_item_after_the_other():
+    cluster = NightlyCluster(
+        None, scheduled("bill", "0 2 * * *", mode=Mode.QUEUE, queue="default/bills", concurrency=Concurrency(1))
+    )
+    cluster.outcome = lambda run: None
+    cluster.must(Backfill(BILL, (DAY, 2 * DAY)))
+    cluster.run_until(NIGHTS[0] + HOUR)
+    finish(cluster)
+    assert successes(cluster) == [DAY, NIGHTS[0], 2 * DAY]
+
+
+@pytest.mark.parametrize("later", [(), (step("send", "bill"),)])
+def test_a_cancelled_backfill_starts_nothing_more_and_spares_the_slot(later):
+    cluster = after_three_failures(*later)
+    cluster.must(Backfill(BILL, NIGHTS))
+    cluster.run_until(TONIGHT + HOUR)
+    (backfill_id,) = cluster.state.backfills
+    assert cluster.must(CancelBackfill(backfill_id)) == 3
+    finish(cluster)
+    assert (successes(cluster), cluster.state.backfills[backfill_id].outcomes) == ([TONIGHT], (RunState.CANCELLED,) * 3)
+    assert [cluster.do(CancelBackfill(each)).code for each in (backfill_id, "1/m1")] == ["conflict", "not_found"]
+    for key in [*(each.key for each in later), BILL]:
+        cluster.must(DeleteJob(key))
+    assert cluster.state.backfills == {}
+
+
+@pytest.mark.parametrize("later", [(), (step("send", "bill"),)])
+def test_repairs_of_the_level_before_go_on_by_the_new_rules(later):
+    cluster = after_three_failures(*later, level=4, overlap=Overlap.QUEUE_ALL)
+    cluster.must(Backfill(BILL, (DAY, *NIGHTS)))
+    cluster.must(CancelRun(next(iter(cluster.state.runs))))
+    cluster.must(RunJob(BILL, again=failure(cluster, NIGHTS[2]).run_id))
+    cluster.must(OpenSession(replace(info("a"), level=5), 2))
+    finish(cluster)
+    assert sorted(successes(cluster)) == list(NIGHTS)
+    (row,) = cluster.state.backfills.values()
+    assert (row.slots, row.ended_ms > 0, name_of(cluster.state.jobs[row.job_uid].key)) == ((DAY, *NIGHTS), True, "bill")
