@@ -276,7 +276,7 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
     cause = coded("cause_again", command.again) if command.again else ""
     run_id = ledger.run_id_of_request(job.uid, state.index)
     is_repair = command.again and state.level >= REPAIRS_LEVEL
-    repair = retry_of(state, command.again, failed_only=command.failed_only) if is_repair else None
+    repair = retry_of(state, command.again) if is_repair else None
     flow = ALONE if command.alone else _rejoin_flow(state, job, command.again) if command.again else None
     admit(
         state, job, run_id, slot_ms, manual=True, params=given, cause=cause, flow=flow, earlier=earlier, repair=repair

@@ -103,15 +103,14 @@ def origin_of(state: ClusterState, first_id: str, *, slot_ms: int, created_ms: i
     return first_id if slot_ms == created_ms and find_entry(state, f"{uid}/{slot_ms}") is None else ""
 
 
-def retry_of(state: ClusterState, run_id: str, *, failed_only: bool = False) -> Repair:
+def retry_of(state: ClusterState, run_id: str) -> Repair:
     """Return the repair that repeats an ended run, or a slot that got no run. Only a success is repeated by force."""
     run = find_run(state, run_id)
     if run is None:
         entry = find_entry(state, run_id)
         assert entry is not None, "only a known run is repeated"
         return Repair(entry.outcome is RunState.SUCCEEDED, origin_of(state, run_id, slot_ms=0, created_ms=-1))
-    # A run can succeed although some of its shards have failed. Their retries go on from that success.
-    is_forced = run.state is RunState.SUCCEEDED or (failed_only and run.is_forced)
+    is_forced = run.state is RunState.SUCCEEDED
     if run.is_repair:
         return Repair(is_forced, run.origin)
     known = find_flow(state, run.flow) if run.flow not in ("", ALONE) else None

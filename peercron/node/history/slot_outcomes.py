@@ -62,7 +62,7 @@ def _deleted(connection: sqlite3.Connection, job: Job) -> list[Lack]:
 
 def nearest_successes(connection: sqlite3.Connection, job: Job, slots: Sequence[int], within_ms: int) -> dict[int, str]:
     """Return slot -> run id, for the job's nearest success before and after each of these slots."""
-    found = {}
+    found: dict[int, str] = {}
     for at_ms in slots:
         for first_ms, last_ms, order in ((at_ms - within_ms, at_ms - 1, "DESC"), (at_ms + 1, at_ms + within_ms, "ASC")):
             rows = connection.execute(

@@ -51,6 +51,7 @@ COMMANDS = {
     "run show {run}": [JOB, *ERROR.split()],
     "run shards {run}": [],
     "flow list": [JOB],
+    "backfill list": [],
     f"flow show {JOB}": [JOB, STEP],
     "alert list": [JOB, *ERROR.split()],
     "channel list": [NAME],
