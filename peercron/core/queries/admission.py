@@ -181,13 +181,16 @@ def next_run(state: ClusterState, job_uid: str) -> str:
 def unblocked_runs(state: ClusterState, job: Job) -> list[Run]:
     """Return the job's live runs that wait neither for flows nor for the end of a pause.
 
-    While the flow of a slot waits, no repair begins a flow, although its `at_once` may allow that.
+    While the flow of a slot waits, the repairs behind it wait too, although their `at_once` may allow more flows.
     """
     live = live_runs(state, job.uid)
     free = [run for run in live if not waits_for_flow(state, run) and not waits_for_resume(job, run)]
-    if all(run.is_repair or not waits_for_flow(state, run) for run in live):
+    waiting = next((run for run in live if not run.is_repair and waits_for_flow(state, run)), None)
+    if waiting is None:
         return free
-    return [run for run in free if not run.is_repair or run.flow != run.id or is_under_way(run)]
+    flows = state.live_flows[job.uid]
+    behind = frozenset(flows[flows.index(waiting.id) :])
+    return [run for run in free if not run.is_repair or run.flow not in behind or is_under_way(run)]
 
 
 def runs_in_turn(state: ClusterState, job: Job) -> list[str]:

@@ -60,10 +60,11 @@ export function backfill(key, range) {
       );
       const warning =
         same_day &&
-        notice("warn", `${counted(same_day.length, "slot is", "slots are")} on a day that had a success at another time.`);
-      const list =
-        slots.length > 0 &&
-        affected(slots.map((slot) => ["waiting", slotText(slot)]));
+        notice(
+          "warn",
+          `${counted(same_day.length, "slot is", "slots are")} on a day that had a success at another time.`,
+        );
+      const list = slots.length > 0 && affected(slots.map((slot) => ["waiting", slotText(slot)]));
       return {
         content: [summary, warning, list],
         verb: slots.length ? `Backfill ${counted(slots.length, "slot")}` : undefined,

@@ -27,7 +27,8 @@ export function backfillsCard(result, onlyLive) {
       h("b", {}, time(slots[0].slot), slots.length > 1 && [" to ", time(slots.at(-1)?.slot)]),
     );
   /** @param {Api.BackfillView} row */
-  const cancel = (row) => !row.finished_at && button({ label: "Cancel…", scope: "run", onclick: () => cancelBackfill(row) });
+  const cancel = (row) =>
+    !row.finished_at && button({ label: "Cancel…", scope: "run", onclick: () => cancelBackfill(row) });
   return card(
     { title: "Backfills" },
     table({

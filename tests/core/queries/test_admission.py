@@ -76,6 +76,15 @@ def test_a_slot_runs_although_a_backfill_has_filled_the_queue():
     assert successes(cluster).index(TONIGHT) == 1
 
 
+def test_a_slot_goes_before_the_waiting_retry_of_a_flow():
+    cluster = after_three_failures(step("send", "bill"), flow=FlowPolicy(Overlap.QUEUE_ALL))
+    cluster.must(Backfill(BILL, NIGHTS[:1]))
+    cluster.must(RetryFlow(failure(cluster, NIGHTS[1]).flow))
+    cluster.run_until(TONIGHT + HOUR)
+    finish(cluster)
+    assert successes(cluster) == [NIGHTS[0], TONIGHT, NIGHTS[1]]
+
+
 def test_a_step_of_tonight_waits_for_that_of_a_retry():
     cluster = after_three_failures(step("send", "bill"), failing="send")
     cluster.outcome = lambda run: AttemptState.SUCCEEDED if run.job_key == BILL else None
