@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from peercron.core.apply.backfill_rows import outcome_of_flow
 from peercron.core.apply.flows.lifecycle import mark_as_repair
 from peercron.core.apply.runs import update_turns
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.repairs import BackfillRow, Repair, backfill_of
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.admission import has_repairs, is_under_way, origin_of, success_of
+from peercron.core.queries.packed_flows import flows_of
 from peercron.core.queries.packed_runs import has_outcome, slot_ms_of
-from peercron.core.queries.runs import find_entry, find_run, packed_since
+from peercron.core.queries.runs import entries_of, find_run, packed_since
 from peercron.core.reasons import first_code
 from peercron.core.struct_rows import replace
 
@@ -54,12 +56,11 @@ def _had_succeeded(state: ClusterState, job_uid: str, slot_ms: int, before_ms: i
 def _record_backfill(state: ClusterState, backfill_id: str, live: dict[str, tuple[int, int]]) -> None:
     """`live`: id of a live run or flow -> its slot, and when it was created. A slot that is no longer known is 0."""
     own = {run_id: times for run_id, times in live.items() if backfill_of(run_id) == backfill_id}
-    count = 1 + max(int(run_id.rpartition("-")[2]) for run_id in own)
-    slots, outcomes = [], []
-    for run_id in [f"{backfill_id}-{nth}" for nth in range(count)]:
-        entry = None if run_id in own else find_entry(state, run_id)
-        slots.append(own[run_id][0] if run_id in own else entry.slot_ms if entry is not None else 0)
-        outcomes.append(RunState.QUEUED if run_id in own else entry.outcome if entry is not None else RunState.SKIPPED)
-    created_ms = min(created_ms for _, created_ms in own.values())
     uid = backfill_id.partition("/")[0]
-    state.backfills[backfill_id] = BackfillRow(backfill_id, uid, created_ms, tuple(slots), tuple(outcomes))
+    known = {entry.run_id: (entry.slot_ms, entry.outcome) for entry in entries_of(state, uid)}
+    known |= {flow.id: (flow.slot_ms, outcome_of_flow(steps)) for flow, steps in flows_of(state, uid)}
+    known |= {run_id: (slot_ms, RunState.QUEUED) for run_id, (slot_ms, _) in own.items()}
+    count = 1 + max(int(run_id.rpartition("-")[2]) for run_id in known if backfill_of(run_id) == backfill_id)
+    slots, outcomes = zip(*[known.get(f"{backfill_id}-{n}", (0, RunState.SKIPPED)) for n in range(count)], strict=True)
+    created_ms = min(created_ms for _, created_ms in own.values())
+    state.backfills[backfill_id] = BackfillRow(backfill_id, uid, created_ms, slots, outcomes)

@@ -296,14 +296,14 @@ def _with_admission(state: ClusterState, run: Run, repair: Repair | None, *, is_
 
 def _begin_with_item(state: ClusterState, job: Job, run: Run) -> None:
     """Create a run of mode queue together with the item that stands for it."""
+    begin(state, job, replace(run, posted=job.definition.queue, not_before_ms=0))
+    _post(state, job, run)
+
+
+def _post(state: ClusterState, job: Job, run: Run) -> None:
+    """Put the item of a run into its queue. The item waits out the run's jitter."""
     delay_ms = max(0, run.not_before_ms - state.now_ms)
-    run = replace(run, posted=job.definition.queue, not_before_ms=0)
-    begin(state, job, run)
-    _post(state, job, run, delay_ms=delay_ms)
-
-
-def _post(state: ClusterState, job: Job, run: Run, *, delay_ms: int) -> None:
-    problem = put_item_for_run(state, job, run, delay_ms=delay_ms)
+    problem = put_item_for_run(state, job, replace(run, not_before_ms=0), delay_ms=delay_ms)
     if problem:
         end(state, state.runs[run.id], RunState.FAILED, problem)
 
@@ -367,7 +367,7 @@ def update_turns(state: ClusterState, job: Job, *, granting: bool = True) -> Non
         for run_id in filter(partial(_needs_turn, state), new):
             run = state.runs[run_id]
             if job.definition.mode is Mode.QUEUE and run.is_repair and not is_under_way(run):
-                _post(state, job, run, delay_ms=0)
+                _post(state, job, run)
             elif granting:
                 take_turn(state, job, run)
             else:

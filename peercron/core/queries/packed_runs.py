@@ -21,10 +21,13 @@ from typing import Any
 
 from peercron.core.feature_level import default_of, late_fields
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState, Shard
+from peercron.core.reasons import coded
 from peercron.core.stored_format import level_of_field
 
 #: The first fields of a packed run that has no attempts of its own, such as a run with shards.
 _HEAD_WITHOUT_ATTEMPTS = re.compile(rb'\["[^"\\]*",-?\d+,"(\w+)",(\d+),\[\],(\d+),')
+#: The outcome and the start of the reason in the ledger entry of a run whose slot had succeeded.
+_DONE_BY = f',"{RunState.SKIPPED}",{quoted(coded("done_by").removesuffix("]"))[:-1]},'.encode()
 
 
 def pack_run(run: Run) -> bytes:
@@ -198,7 +201,7 @@ def is_silent(packed: bytes) -> bool:
 
     That holds for a skipped request, and for a run that was skipped because its slot had succeeded.
     """
-    return (packed.startswith(b'["m') or b"done_by" in packed) and has_outcome(packed, RunState.SKIPPED)
+    return _DONE_BY in packed or (is_of_request(packed) and has_outcome(packed, RunState.SKIPPED))
 
 
 def slot_ms_of(packed: bytes) -> int:

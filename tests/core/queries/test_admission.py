@@ -7,12 +7,13 @@ from dataclasses import replace
 
 import pytest
 
-from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
+from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob, ResumeJob
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import Backfill, CancelBackfill, CancelRun, RetryFlow, RunJob
 from peercron.core.model.policies import Concurrency, FlowPolicy, Mode, Overlap, Require
 from peercron.core.model.runs import AttemptState, RunState
+from peercron.core.queries.joins import outcomes_by_slot
 from peercron.core.queries.runs import find_entry
 from peercron.core.reasons import parts_of
 from tests.core.apply.flows.nightly_cluster import DAY, MONDAY, NightlyCluster, name_of, scheduled, step
@@ -22,6 +23,7 @@ from tests.core.invariants import violations
 NIGHTS = tuple(MONDAY + n * DAY + 2 * HOUR for n in range(3))
 TONIGHT = NIGHTS[-1] + DAY
 BILL = "default/bill"
+BY_QUEUE = {"mode": Mode.QUEUE, "queue": "default/bills", "concurrency": Concurrency(1)}
 
 
 def after_three_failures(*later, failing="bill", level=5, **changes):
@@ -238,14 +240,50 @@ def test_a_backfill_waits_while_its_job_is_paused(changes):
 
 
 def test_in_mode_queue_a_backfill_puts_one_item_after_the_other():
-    cluster = NightlyCluster(
-        None, scheduled("bill", "0 2 * * *", mode=Mode.QUEUE, queue="default/bills", concurrency=Concurrency(1))
-    )
+    cluster = NightlyCluster(None, scheduled("bill", "0 2 * * *", **BY_QUEUE))
     cluster.outcome = lambda run: None
     cluster.must(Backfill(BILL, (DAY, 2 * DAY)))
     cluster.run_until(NIGHTS[0] + HOUR)
     finish(cluster)
     assert successes(cluster) == [DAY, NIGHTS[0], 2 * DAY]
+
+
+def test_runs_from_before_mode_queue_do_not_keep_the_job_from_its_items():
+    cluster = after_three_failures(flow=FlowPolicy(Overlap.QUEUE_ALL))
+    cluster.must(Backfill(BILL, NIGHTS[:2]))
+    cluster.run_until(TONIGHT + HOUR)
+    cluster.must(PutJob(scheduled("bill", "0 2 * * *", overlap=Overlap.QUEUE_ALL, **BY_QUEUE)))
+    cluster.run_until(TONIGHT + DAY + HOUR)
+    finish(cluster)
+    assert sorted(successes(cluster)) == [*NIGHTS[:2], TONIGHT, TONIGHT + DAY]
+
+
+def test_in_mode_queue_the_item_of_a_slot_that_waited_for_its_backfill_has_the_jitter():
+    cluster = NightlyCluster(None, scheduled("bill", "0 2 * * *", jitter_ms=5 * HOUR, **BY_QUEUE))
+    cluster.settle()
+    cluster.now_ms = NIGHTS[0]
+    cluster.must(Backfill(BILL, NIGHTS[:1]))
+    cluster.outcome = lambda run: None
+    cluster.settle()
+    cluster.must(CancelBackfill(*cluster.state.backfills))
+    cluster.settle()
+    assert (violations(cluster.state), cluster.state.deliveries) == ([], {})
+    cluster.run_until(NIGHTS[0] + 6 * HOUR)
+    finish(cluster)
+    assert successes(cluster) == [NIGHTS[0]]
+
+
+def test_a_step_that_found_its_success_leaves_the_outcome_of_its_slot():
+    cluster = after_three_failures(step("send", "bill"), step("log", "send"), failing="log")
+    cluster.must(Backfill(BILL, NIGHTS, judged_index=cluster.state.index))
+    finish(cluster)
+    assert [row.outcome for row in cluster.rows("send")] == ["succeeded"] * 3 + ["skipped"] * 3
+    assert {entry.outcome for entry in outcomes_by_slot(cluster.state, "default/send").values()} == {RunState.SUCCEEDED}
+
+
+def test_the_name_of_a_job_in_a_reason_does_not_pass_for_a_success():
+    cluster = after_three_failures(step("undone_by", "bill"), step("send", "undone_by"), failing="undone_by", level=4)
+    assert [*outcomes_by_slot(cluster.state, "default/send")] == list(NIGHTS)
 
 
 @pytest.mark.parametrize("later", [(), (step("send", "bill"),)])
@@ -274,3 +312,17 @@ def test_repairs_of_the_level_before_go_on_by_the_new_rules(later):
     assert sorted(successes(cluster)) == list(NIGHTS)
     (row,) = cluster.state.backfills.values()
     assert (row.slots, row.ended_ms > 0, name_of(cluster.state.jobs[row.job_uid].key)) == ((DAY, *NIGHTS), True, "bill")
+
+
+def test_a_backfill_of_the_level_before_knows_the_outcomes_of_its_ended_flows():
+    cluster = after_three_failures(step("send", "bill", overlap=Overlap.ALLOW), level=4)
+    cluster.outcome = lambda run: AttemptState.SUCCEEDED if run.job_key == BILL else None
+    cluster.fail("send", NIGHTS[0], NIGHTS[2])
+    cluster.must(Backfill(BILL, NIGHTS, at_once=3))
+    cluster.settle()
+    cluster.must(OpenSession(replace(info("a"), level=5), 2))
+    (row,) = cluster.state.backfills.values()
+    assert (row.slots, [each.value for each in row.outcomes]) == (NIGHTS, ["failed", "queued", "failed"])
+    cluster.must(RetryFlow(f"{row.id}-2"))
+    finish(cluster)
+    assert [each.value for each in cluster.state.backfills[row.id].outcomes] == ["failed", "succeeded", "succeeded"]

@@ -11,6 +11,7 @@ from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, TAKEN_PER_JOB_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.policies import Concurrency
+from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import Run
 from peercron.core.placement.eligibility import eligible, ineligibility
 from peercron.core.placement.modes.single import hash_weight, least_loaded, live_attempts_on
@@ -28,14 +29,15 @@ def free_capacity(state: ClusterState, job: Job) -> int:
     """Return how many more queue items the job can process now.
 
     In mode queue, each run has its own item. While this item waits in the queue, the run does not count against the
-    job's concurrency limits, nor does a repair that waits for its turn. For a group of workers, the count may stop at
+    job's concurrency limits, nor does a run that waits for its turn. For a group of workers, the count may stop at
     TAKEN_PER_JOB_MAX.
     """
     limits, live = job.definition.concurrency, state.live_runs.get(job.uid, ())
     if len(live) >= LIVE_RUNS_PER_JOB_MAX and not _is_own(state, job):
         return 0
     busy = [run for run_id in live if not waits_in_queue(run := state.runs[run_id])]
-    busy = [run for run in busy if not run.is_repair or is_under_way(run) or run.id in state.unplaced]
+    if state.level >= REPAIRS_LEVEL:
+        busy = [run for run in busy if is_under_way(run) or run.id in state.unplaced]
     waiting = sum(run.live_attempt is None for run in busy)
     consumers = _consumers(state, job, waiting + TAKEN_PER_JOB_MAX)
     free = sum(
