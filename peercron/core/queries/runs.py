@@ -10,7 +10,14 @@ from typing import NamedTuple
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RECENT_RUNS_KEPT
 from peercron.core.model.runs import Attempt, LedgerEntry, Run, RunState, Shard
-from peercron.core.queries.packed_runs import decided_ms_of, is_of_request, packed_rows_of, unpack_entry, unpack_run
+from peercron.core.queries.packed_runs import (
+    decided_ms_of,
+    is_of_request,
+    packed_rows_of,
+    slot_ms_of,
+    unpack_entry,
+    unpack_run,
+)
 
 #: The ledger is in the order in which runs end. The newest slot is among this many entries of scheduled slots.
 _ENTRIES_OUT_OF_ORDER = 8
@@ -93,20 +100,21 @@ def entries_of(state: ClusterState, job_uid: str) -> Iterator[LedgerEntry]:
 
 def newest_slot_ms(state: ClusterState, job_uid: str) -> int:
     """Return the newest slot of the job's schedule that has a run or a ledger entry, or 0 if there is none."""
-    rows: list[Run | LedgerEntry] = [*live_runs(state, job_uid)]
-    scheduled = 0
+    slots, scheduled = [run.slot_ms for run in live_runs(state, job_uid)], 0
     for packed in reversed(state.ledger.get(job_uid, ())):
-        rows.append(entry := unpack_entry(job_uid, packed))
-        scheduled += not entry.manual
+        slots.append(slot_ms_of(packed))
+        scheduled += not is_of_request(packed)
         if scheduled == _ENTRIES_OUT_OF_ORDER:
             break
-    return max((row.slot_ms for row in rows), default=0)
+    return max(slots, default=0)
 
 
 def oldest_requested_slot_ms(state: ClusterState, job_uid: str, *, default: int) -> int:
     """Return the oldest slot of the live runs and of the requests in the ledger, or `default` if that is older."""
-    entries = [unpack_entry(job_uid, packed) for packed in filter(is_of_request, state.ledger.get(job_uid, ()))]
-    return min([default, *[entry.slot_ms for entry in entries], *[run.slot_ms for run in live_runs(state, job_uid)]])
+    entries = state.ledger.get(job_uid, ())
+    # An edit of a calendar asks this for each of its jobs. `max` is fast, and requests sort after all other entries.
+    requests = filter(is_of_request, entries) if is_of_request(max(entries, default=b"")) else ()
+    return min([default, *map(slot_ms_of, requests), *[run.slot_ms for run in live_runs(state, job_uid)]])
 
 
 def last_ended_run(state: ClusterState, job_uid: str) -> Run | None:

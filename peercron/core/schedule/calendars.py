@@ -190,14 +190,17 @@ class _Triggers:
         self._present, self._uid = without_dates(trigger), uid
         #: The other triggers, each with the time of its last edit.
         self._others = {self._of(row): row.edited_ms for row in former if not self.is_present(row)}
+        self._had_origin: dict[tuple[Trigger | None, int], bool] = {}
 
     def is_present(self, row: FormerCalendars) -> bool:
         return self._of(row) == self._present
 
     def had_origin(self, row: FormerCalendars, day: int) -> bool:
         """Return whether the trigger before an edit had a slot on a day, before any move."""
-        origins = self._origins(self._of(row), day, 1)
-        return origins is None or bool(origins)
+        if (key := (row.trigger, day)) not in self._had_origin:  # most rows have the same trigger
+            origins = self._origins(self._of(row), day, 1)
+            self._had_origin[key] = origins is None or bool(origins)
+        return self._had_origin[key]
 
     def is_new_and_past(self, day: int, last_target: int) -> bool:
         """Return whether no other trigger had the slots of a day, and these were past when that trigger ended."""
