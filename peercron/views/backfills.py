@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.repairs import BackfillRow
 from peercron.core.model.runs import RunState
-from peercron.core.queries.admission import has_begun
+from peercron.core.queries.admission import has_begun, holds_backfills
 from peercron.views.json_rows import instant
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ def _state_of_slot(state: ClusterState, row: BackfillRow, nth: int) -> RunState:
 
 def _state(state: ClusterState, row: BackfillRow) -> BackfillState:
     if not row.ended_ms:
-        return "paused" if state.jobs[row.job_uid].paused and not row.cancelled else "running"
+        return "paused" if holds_backfills(state, state.jobs[row.job_uid]) and not row.cancelled else "running"
     if all(outcome in (RunState.SUCCEEDED, RunState.SKIPPED) for outcome in row.outcomes):
         return "succeeded"
     return "cancelled" if row.cancelled else "failed"

@@ -55,7 +55,7 @@ def _turns(state: ClusterState, job: Job, runs: list[Run]) -> Iterator[str]:
     begun = [run for run in runs if _has_begun(run)]
     fresh = [run for run in runs if not _has_begun(run)]
     slots = [run for run in fresh if not run.is_repair]
-    paused = [run for run in fresh if job.paused and run.manual and "-" in run.id.partition("/")[2]]
+    paused = [run for run in fresh if (job.paused or state.paused) and run.manual and "-" in run.id.split("/")[1]]
     free = [run for run in fresh if run not in paused and not _waits_for_flow(state, run)]
     due = [run for run in fresh if run.id in state.unplaced]
     for run in due:

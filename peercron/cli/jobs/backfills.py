@@ -104,7 +104,7 @@ def _follow(options: Options, backfill_id: str) -> BackfillView:
 
 
 def _summary(row: BackfillView) -> str:
-    state = "waits until its job is resumed" if row["state"] == "paused" else row["state"]
+    state = "waits until its job or the cluster is resumed" if row["state"] == "paused" else row["state"]
     return f"backfill {row['id']} of {short_name(row['job'])}: {state} ({_counts(row)})"
 
 

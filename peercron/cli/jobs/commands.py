@@ -364,9 +364,8 @@ def _print_notes_of_backfill(options: Options, row: Backfilled) -> None:
         slot, other = options.zone.word(each["slot"]), options.zone.word(each["succeeded_slot"])
         print_message(options, f"warning: the day of {slot} already had a success, for {other} (run {each['run']})")
     if row.get("paused"):
-        print_message(
-            options, f"the job is paused, so the backfill waits for: peercron job resume {short_name(row['job'])}"
-        )
+        resume = f"`peercron job resume {short_name(row['job'])}` or `peercron resume`"
+        print_message(options, f"the job or the cluster is paused, so the backfill waits for {resume}")
     if "id" in row:
         print_message(options, f"to follow it: peercron backfill show {row['id']} --wait")
         print_message(options, f"to stop it:   peercron backfill cancel {row['id']}")

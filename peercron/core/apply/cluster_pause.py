@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from peercron.core.apply.declaration import applies
+from peercron.core.apply.runs import update_turns
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.core.limits import PAUSE_MS_MAX
+from peercron.core.queries.admission import has_repairs
 from peercron.core.queries.pauses import paused_until_ms
 
 
 @applies(PauseCluster)
 def pause_cluster(state: ClusterState, command: PauseCluster) -> Verdict:
-    """Pause all schedules. Live runs continue, and jobs can still be run by hand.
+    """Pause all schedules and backfills. Live runs continue, and jobs can still be run by hand.
 
     If the schedules are already paused, the command replaces the end of the pause.
     """
@@ -51,6 +53,9 @@ def _set_paused(state: ClusterState, *, paused: bool) -> Verdict:
         state.paused = paused
         state.record_event("cluster", "paused" if paused else "resumed", "")
         _touch_slices(state)
+        for uid in dict.fromkeys([row.job_uid for row in state.backfills.values() if not row.ended_ms]):
+            if has_repairs(state, uid):
+                update_turns(state, state.jobs[uid], granting=False)
     return Done(state.index)
 
 

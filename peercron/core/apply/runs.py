@@ -390,7 +390,7 @@ def _hold_back(state: ClusterState, job: Job, in_turn: list[str]) -> None:
         if run.id in state.unplaced:
             _leave_queues(state, run)
         reason = WAITS_FOR_FLOWS if waits_for_flow(state, run) else behind
-        reason = WAITS_FOR_RESUME if waits_for_resume(job, run) else reason
+        reason = WAITS_FOR_RESUME if waits_for_resume(state, job, run) else reason
         if run.reason != reason and not is_under_way(run):
             state.runs[run.id] = replace(run, reason=stored(state.level, reason))
 

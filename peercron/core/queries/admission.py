@@ -140,9 +140,14 @@ def waits_for_flow(state: ClusterState, run: Run) -> str:
     return "" if run.id in before else before[-1]
 
 
-def waits_for_resume(job: Job, run: Run) -> bool:
-    """Return whether the run is part of a backfill, and must not start because its job is paused."""
-    return job.paused and run.is_repair and not is_under_way(run) and bool(backfill_of(run.id))
+def holds_backfills(state: ClusterState, job: Job) -> bool:
+    """Return whether a pause of the job or of the cluster keeps the job's backfills from starting further slots."""
+    return job.paused or state.paused
+
+
+def waits_for_resume(state: ClusterState, job: Job, run: Run) -> bool:
+    """Return whether the run is part of a backfill, and must not start because of a pause."""
+    return holds_backfills(state, job) and run.is_repair and not is_under_way(run) and bool(backfill_of(run.id))
 
 
 def has_repairs(state: ClusterState, job_uid: str) -> bool:
@@ -184,7 +189,7 @@ def unblocked_runs(state: ClusterState, job: Job) -> list[Run]:
     While the flow of a slot waits, the repairs behind it wait too, although their `at_once` may allow more flows.
     """
     live = live_runs(state, job.uid)
-    free = [run for run in live if not waits_for_flow(state, run) and not waits_for_resume(job, run)]
+    free = [run for run in live if not waits_for_flow(state, run) and not waits_for_resume(state, job, run)]
     waiting = next((run for run in live if not run.is_repair and waits_for_flow(state, run)), None)
     if waiting is None:
         return free

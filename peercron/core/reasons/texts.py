@@ -34,7 +34,7 @@ TEXTS: Final[dict[str, str]] = {
     # Why a run waits.
     "waits_for_run": "waits for run {0}",
     "waits_for_flows": "waits until earlier flows of the job have ended",
-    "waits_for_resume": "waits until its job is resumed",
+    "waits_for_resume": "waits until its job or the cluster is resumed",
     "done_by": "run {0} has already succeeded for this slot",
     "waits_for_grant": "waits for the leader to choose a node",
     "job_full": "{0:attempt of the job is|attempts of the job are} already running (concurrency.per_job)",

@@ -56,7 +56,7 @@ export function backfill(key, range) {
         slots.length ? `${counted(slots.length, "slot")} will run.` : "No slot of this range needs to run.",
         left,
         excluded ? ` The job's calendars leave out ${counted(excluded.length, "day")}.` : "",
-        paused ? " The backfill waits until the job is resumed." : "",
+        paused ? " The backfill waits until the job or the cluster is resumed." : "",
       );
       const warning =
         same_day &&

@@ -26,7 +26,7 @@ class BackfillSlot(TypedDict):
 class BackfillView(TypedDict):
     """A backfill.
 
-    state: paused: it waits until its job is resumed; failed: it has ended, and not all its slots have succeeded
+    state: paused: its job or the cluster is paused; failed: it has ended, and not all its slots have succeeded
     force: it also runs slots that had succeeded
     finished_at: null: it is live
     """

@@ -392,7 +392,7 @@ class Backfilled(TypedDict):
     runs: ids of the runs; empty for a dry run
     excluded: days of the range that the job's calendars leave out, if there are any
     id: id of the backfill; missing: none was started, or the cluster still has nodes of release 0.4.0
-    paused: true if the backfill waits, or would wait, until its job is resumed
+    paused: true if the backfill waits, or would wait, until its job or the cluster is resumed
     same_day: slots that run although their day has had a success, if there are any
     """
 

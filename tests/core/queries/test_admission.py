@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from peercron.core.commands.cluster_pause import PauseCluster
 from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob, ResumeJob
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.pools import SetPool
@@ -237,6 +238,26 @@ def test_a_backfill_waits_while_its_job_is_paused(changes):
     cluster.must(ResumeJob(BILL))
     finish(cluster)
     assert successes(cluster) == list(NIGHTS)
+
+
+@pytest.mark.parametrize("later", [(), (step("send", "bill"),)])
+def test_a_backfill_waits_while_the_cluster_is_paused(later):
+    cluster = after_three_failures(*later)
+    cluster.must(PauseCluster(for_ms=HOUR))
+    cluster.must(Backfill(BILL, NIGHTS))
+    finish(cluster)
+    assert successes(cluster) == []
+    cluster.run_until(cluster.now_ms + 2 * HOUR)
+    assert successes(cluster, "send" if later else "bill") == list(NIGHTS)
+
+
+def test_a_pause_of_the_cluster_also_holds_the_run_of_a_backfill_that_is_next():
+    cluster = after_three_failures(overlap=Overlap.ALLOW, concurrency=Concurrency(per_job=1))
+    cluster.must(Backfill(BILL, NIGHTS))
+    cluster.settle()
+    cluster.must(PauseCluster())
+    finish(cluster)
+    assert successes(cluster) == [NIGHTS[0]]
 
 
 def test_in_mode_queue_a_backfill_puts_one_item_after_the_other():

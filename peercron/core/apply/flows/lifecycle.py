@@ -190,7 +190,7 @@ def order_flows(state: ClusterState, job: Job) -> None:
     def rank(flow_id: str) -> int:
         first = state.flow_steps.get(flow_id, {}).get(job.key)  # a retry may have replaced the flow's first run
         run = state.runs.get(first.run_id) if first is not None and state.flows[flow_id].live == 1 else None
-        return 0 if run is None or is_under_way(run) else 1 + run.is_repair + waits_for_resume(job, run)
+        return 0 if run is None or is_under_way(run) else 1 + run.is_repair + waits_for_resume(state, job, run)
 
     live = state.live_flows.get(job.uid, ())
     is_exclusive = job.definition.flow.overlap not in (None, Overlap.ALLOW)

@@ -13,6 +13,7 @@ from peercron.core.commands.runs import Backfill, CancelBackfill
 from peercron.core.limits import QUEUED_SLOTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.repairs import REPAIRS_LEVEL, BackfillRow
+from peercron.core.queries.admission import holds_backfills
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import coded, words
 from peercron.core.schedule.job_slots import EXCLUDED_DAYS_MAX, SlotRange, slots_in_range
@@ -76,7 +77,7 @@ async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Ba
 
 
 def _with_notes(view: api.Backfilled, state: ClusterState, job: Job, same_day: list[SameDay]) -> api.Backfilled:
-    if job.paused and view["slots"] and state.level >= REPAIRS_LEVEL:
+    if holds_backfills(state, job) and view["slots"] and state.level >= REPAIRS_LEVEL:
         view["paused"] = True
     for slot_ms, succeeded_ms, run_id in same_day:
         if (slot := json_rows.instant(slot_ms)) in view["slots"]:

@@ -298,7 +298,7 @@ def test_the_command_line_lists_follows_and_cancels_a_backfill(shell: Shell) -> 
     said = shell.ok("job", "backfill", "hello", "--from", RANGE["from"], "--to", RANGE["to"])
     (row,) = shell.json("backfill", "list", "--job", "hello")
     assert ("peercron job resume hello" in said, f"peercron backfill cancel {row['id']}" in said) == (True, True)
-    assert "waits until its job is resumed (3 queued)" in shell.ok("backfill", "show", row["id"])
+    assert "waits until its job or the cluster is resumed (3 queued)" in shell.ok("backfill", "show", row["id"])
     assert shell.ok("backfill", "cancel", row["id"]) == f"backfill {row['id']} of hello: cancelled (3 cancelled)\n"
     assert "3 cancelled" in shell.ok("backfill", "list")
     codes = [shell("backfill", *args).exit_code for args in (("show", row["id"], "--wait"), ("show", "1/m1"))]
