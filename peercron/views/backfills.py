@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.repairs import BackfillRow
 from peercron.core.model.runs import RunState
+from peercron.core.model.triggers import timezone_of
 from peercron.core.queries.admission import has_begun, holds_backfills
 from peercron.views.json_rows import instant
 
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
 
 def backfill_view(state: ClusterState, row: BackfillRow) -> BackfillView:
     """Return the view of a backfill whose job exists."""
+    job = state.jobs[row.job_uid]
     slots: list[BackfillSlot] = [
         {"slot": instant(slot_ms), "run": f"{row.id}-{nth}", "state": _state_of_slot(state, row, nth).value}
         for nth, slot_ms in enumerate(row.slots)
@@ -23,7 +25,8 @@ def backfill_view(state: ClusterState, row: BackfillRow) -> BackfillView:
     ]
     return {
         "id": row.id,
-        "job": state.jobs[row.job_uid].key,
+        "job": job.key,
+        "timezone": timezone_of(job.definition.trigger),
         "state": _state(state, row),
         "force": row.force,
         "created_at": instant(row.created_ms),

@@ -68,13 +68,17 @@ def _counts(row: BackfillView) -> str:
 @click.option("--wait", is_flag=True, help="Report the progress until the end. Exit with 1 unless all slots succeed.")
 @common()
 def show(backfill_id: str, wait: bool) -> int:
-    """Show how far each slot of a backfill has come."""
+    """Show how far each slot of a backfill has come.
+
+    The slots are in the job's time zone.
+    """
     from peercron.formats.api import backfills as api
     from peercron.formats.api.endpoint import NoQuery
 
     options = options_of()
     row = _follow(options, backfill_id) if wait else options.call(api.GET, NoQuery(), {"id": backfill_id})
     if options.for_people:
+        options.use_zone(row["timezone"])
         print_message(options, _summary(row))
         columns: tuple[Column[BackfillSlot], ...] = (
             Column("SLOT", lambda slot: options.zone.word(slot["slot"])),

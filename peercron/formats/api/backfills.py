@@ -26,6 +26,7 @@ class BackfillSlot(TypedDict):
 class BackfillView(TypedDict):
     """A backfill.
 
+    timezone: time zone of the job
     state: paused: its job or the cluster is paused; failed: it has ended, and not all its slots have succeeded
     force: it also runs slots that had succeeded
     finished_at: null: it is live
@@ -33,6 +34,7 @@ class BackfillView(TypedDict):
 
     id: str
     job: Key
+    timezone: str
     state: BackfillState
     force: bool
     created_at: Instant

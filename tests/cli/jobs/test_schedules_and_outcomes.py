@@ -56,3 +56,11 @@ def test_pauses_take_an_end(shell: Shell) -> None:
     assert shell.node.state.pause_end_ms == shell.node.state.now_ms + 7_200_000
     shell.ok("pause")
     assert not shell.node.state.pause_end_ms
+
+
+def test_a_backfill_is_shown_with_the_days_that_were_asked_for(shell: Shell) -> None:
+    shell.ok("job", "add", "a", "--schedule", "0 2 * * *", "--tz", "Asia/Tokyo", "--shell", "true", "--paused")
+    started = shell.json("job", "backfill", "a", "--from", "2026-12-01", "--to", "2026-12-01")
+    shown = shell.ok("backfill", "show", started["id"], TZ="America/New_York")
+    assert "SLOT (Asia/Tokyo)" in shown
+    assert "2026-12-01T02:00:00+09:00" in shown
