@@ -194,7 +194,12 @@ def _live_runs(state: ClusterState, job: Job, live: list[Run]) -> Iterator[str]:
         if run.shards > SHARDS_TOLD_MAX:
             counts = counts_line(shard_summary(state, run, shard_rows(state, run)))
             yield f"run {run.id} has shards {counts}; see `peercron run show {run.id}`"
+    alike: dict[object, list[Run]] = {}
     for run in _working(state, [run for run in live if run.shards <= SHARDS_TOLD_MAX]):
+        # The runs of a backfill wait for one reason. They share a sentence, or they would bury all others.
+        is_alone = run.live_attempt is not None or run.parent
+        alike.setdefault(run.id if is_alone else (run.reason, max(run.not_before_ms, state.now_ms)), []).append(run)
+    for run, *others in alike.values():
         attempt = run.live_attempt
         if attempt is not None:
             where = name_of(state, attempt.member)
@@ -202,7 +207,8 @@ def _live_runs(state: ClusterState, job: Job, live: list[Run]) -> Iterator[str]:
             yield f"run {run.id} has been running on {where} since {_local_time(job, attempt.assigned_ms)}{cancelled}"
         else:
             until = f" until {_local_time(job, run.not_before_ms)}" if run.not_before_ms > state.now_ms else ""
-            yield f"run {run.id} is queued{until}: {words(run.reason) or 'waits for its turn'}"
+            more = f", like {len(others)} more" if others else ""
+            yield f"run {run.id} is queued{until}{more}: {words(run.reason) or 'waits for its turn'}"
 
 
 def _working(state: ClusterState, live: list[Run]) -> Iterator[Run]:

@@ -13,7 +13,7 @@ from peercron.core.commands.jobs import PauseJob
 from peercron.core.commands.members import DrainMember
 from peercron.core.commands.message_queues import PutItem, ReceiveItems
 from peercron.core.commands.pools import SetPool
-from peercron.core.commands.runs import CancelRun, RunJob
+from peercron.core.commands.runs import Backfill, CancelRun, RunJob
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.health_checks import TRIGGER_CHECK, Check, FileProbe
 from peercron.core.model.policies import Concurrency, Mode, Overlap, Retry
@@ -60,6 +60,16 @@ def test_the_live_run_and_the_next_slot_are_shown() -> None:
     assert explanation["nodes"] == [{"node": "a", "may_run": True, "why": ""}]
     done(state, finished(only_run(state), reason=""))
     assert "the last slot was 1970-01-01 00:16:41 UTC (succeeded)" in why(state)
+
+
+def test_runs_that_wait_for_the_same_reason_share_a_sentence() -> None:
+    state = site()
+    done(state, Backfill("default/job", tuple(range(SECOND, 101 * SECOND, SECOND))))
+    first, second, *_ = state.live_runs[job(state).uid]
+    assert why(state).splitlines()[1:] == [
+        f"run {second} is queued, like 98 more: waits for run {first}",
+        "the leader has not computed the next slot yet",
+    ]
 
 
 def test_each_shard_of_a_parallel_run_is_shown() -> None:
@@ -219,7 +229,7 @@ def test_a_run_that_is_cancelled_or_waits_for_a_retry_says_so() -> None:
     run_id = done(state, RunJob("default/job")).value
     done(state, finished(only_run(state), AttemptState.FAILED, reason="exit code 1"))
     assert why(state).splitlines()[0] == (
-        f"run {run_id} is queued until 1970-01-01 00:16:41 UTC: exit code 1; attempt 2 follows after 1000 ms"
+        f"run {run_id} is queued until 1970-01-01 00:16:41 UTC: exit code 1; attempt 2 follows after 1s"
     )
     state.now_ms = NOW + SECOND
     assert why(state).startswith(f"run {run_id} is queued: exit code 1")

@@ -73,7 +73,7 @@ def test_a_failed_attempt_is_followed_by_another_after_a_pause(outcome: AttemptS
     fail(state, outcome=outcome)
     waiting = only_run(state)
     assert (waiting.state, waiting.not_before_ms) == (RunState.QUEUED, SLOT + 5_000)
-    assert words(waiting.reason) == "exit code 1; attempt 2 follows after 5000 ms"
+    assert words(waiting.reason) == "exit code 1; attempt 2 follows after 5s"
     assert refused(state, PlaceRun(waiting.id), SLOT + 4_999) is Refusal.NOT_READY
     run = place_retry(state, SLOT + 5_000)
     assert (run.state, run.not_before_ms, attempt_of(run).n) == (RunState.RUNNING, 0, 2)
