@@ -145,3 +145,17 @@ async def test_a_backfill_is_cancelled_on_the_page_of_its_job(fleet, page):
     await confirm(page, "Cancel the backfill")
     await page.wait("!document.querySelector('table[aria-label=Backfills]')")
     assert fleet.request("GET", f"/v1/backfills/{started['id']}")["state"] == "cancelled"
+
+
+async def test_the_preview_of_a_backfill_marks_the_days_that_had_a_success(fleet, page):
+    add_job(fleet, "bill", "true", schedule="0 2 * * *")
+    fleet.request("POST", "/v1/jobs/bill:backfill", {"from": "2020-01-02T00:00:00Z", "to": "2020-01-03T00:00:00Z"})
+    wait_for(lambda: fleet.request("GET", "/v1/backfills")["backfills"][0]["finished_at"], "the backfill")
+    add_job(fleet, "bill", "true", schedule="30 2 * * *")
+    await page.look(
+        "import('./ui/actions/backfill.js').then(({ backfill }) => "
+        "{ backfill('default/bill', { from: '2020-01-01T00:00:00Z', to: '2020-01-04T00:00:00Z' }) })"
+    )
+    await page.says("dialog", "3 slots will run")
+    rows = await page.look("[...document.querySelectorAll('dialog li')].map((row) => row.innerText)")
+    assert ["already succeeded for" in row for row in rows] == [False, True, False]

@@ -17,6 +17,17 @@ const instant = (local) => new Date(local).toJSON()?.replace(".000", "") ?? "";
 const slotText = (slot) => moment(slot, { day: true, seconds: Date.parse(slot) % 60000 > 0 });
 
 /**
+ * @param {string} slot @param {Api.Backfilled["same_day"]} sameDay
+ * @returns {[string, string, string?]}
+ */
+function previewRow(slot, sameDay) {
+  const success = sameDay?.find((each) => each.slot === slot);
+  return success
+    ? ["warn", slotText(slot), `already succeeded for ${slotText(success.succeeded_slot)}`]
+    : ["waiting", slotText(slot)];
+}
+
+/**
  * Show the slots of a range, and run them. Needs the scope "run".
  * @param {string} key
  * @param {{from: string, to: string}} [range] default: ask for it
@@ -64,7 +75,7 @@ export function backfill(key, range) {
           "warn",
           `${counted(same_day.length, "slot is", "slots are")} on a day that had a success at another time.`,
         );
-      const list = slots.length > 0 && affected(slots.map((slot) => ["waiting", slotText(slot)]));
+      const list = slots.length > 0 && affected(slots.map((slot) => previewRow(slot, same_day)));
       return {
         content: [summary, warning, list],
         verb: slots.length ? `Backfill ${counted(slots.length, "slot")}` : undefined,

@@ -37,7 +37,7 @@ export function backfillsCard(result, onlyLive) {
       key: (row) => row.id,
       columns: [
         ["Slots", range, "slot"],
-        ["Progress", (row) => [lookOf(row.state).word, " ", muted(dotted(...counts(row)))]],
+        ["Progress", (row) => h("span", {}, dotted(lookOf(row.state).word, muted(counts(row).join(", "))))],
         ["Actions", cancel, "buttons"],
       ],
     }),
