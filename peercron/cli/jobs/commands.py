@@ -304,7 +304,7 @@ def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]
 
 @job.command(
     epilog='Each run gets its slot as PEERCRON_SLOT. The runs overlap only if the job has overlap = "allow". '
-    "The overlap policy also decides whether regular slots wait or are skipped during the backfill."
+    "A slot that comes due meanwhile is not skipped for the backfill: it goes before the slots that wait."
 )
 @named("name")
 @click.option(
@@ -330,7 +330,9 @@ def backfill(name: str, from_: GivenTime, to: GivenTime, dry_run: bool, force: b
 
     --from and --to select the slots, at most 100. Jobs that depend on this job also run for each slot. A slot has
     succeeded only if they have succeeded too. If the history no longer tells that, the command needs --force.
-    Without --force, a step that has succeeded does not run again. `peercron backfill` follows and cancels a backfill.
+    Without --force, a step that has succeeded does not run again. Days that the job's calendars exclude never run.
+
+    The command prints the backfill's ID, for `peercron backfill show` and `peercron backfill cancel`.
     """
     from peercron.formats.api import jobs as api
 
@@ -378,7 +380,10 @@ def _print_notes_of_backfill(options: Options, row: Backfilled) -> None:
 @click.option("--why", metavar="TEXT", help="A note for others. `job show` and `job explain` print it.")
 @common()
 def pause(names: tuple[str, ...], for_: float | None, until: str | None, why: str | None) -> None:
-    """Pause jobs. Their slots are skipped until the pause ends, and the ledger says why. Active runs continue."""
+    """Pause jobs. Their slots are skipped until the pause ends, and the ledger says why. Active runs continue.
+
+    A backfill starts no further slot until the pause ends.
+    """
     from peercron.formats.api import jobs as api
 
     _change_each(names, api.PAUSE, api.PauseBody(for_, why, until), "paused")

@@ -120,7 +120,8 @@ def _slots(request: web.Request, job: Job, body: api.BackfillBody) -> SlotRange:
     cursor = state.cursors[job.uid]
     found = slots_in_range(job, cursor, state.calendars, first_ms=from_ms, last_ms=to_ms, limit=QUEUED_SLOTS_MAX)
     if not (found.slots or found.excluded):
-        raise ConfigError([Problem("from", f"job {job.key} has no slot between `from` and `to`")])
+        advice = "; it is a step of a flow, so backfill the scheduled job before it" if job.definition.after else ""
+        raise ConfigError([Problem("from", f"job {job.key} has no slot between `from` and `to`{advice}")])
     if found.cut_at_ms is not None:
         is_full = len(found.slots) == QUEUED_SLOTS_MAX
         most = f"{QUEUED_SLOTS_MAX} slots" if is_full else f"{EXCLUDED_DAYS_MAX} excluded days"

@@ -303,3 +303,10 @@ def test_the_command_line_lists_follows_and_cancels_a_backfill(shell: Shell) -> 
     assert "3 cancelled" in shell.ok("backfill", "list")
     codes = [shell("backfill", *args).exit_code for args in (("show", row["id"], "--wait"), ("show", "1/m1"))]
     assert codes == [FAILED, NOT_FOUND]
+
+
+async def test_the_backfill_of_a_later_step_is_refused_with_advice(site: Site) -> None:
+    await site.ask("PUT", "/v1/jobs/first", {"name": "first", "every": "1h", "shell": "true"})
+    await site.ask("PUT", "/v1/jobs/hello", {"name": "hello", "after": ["first"], "shell": "true"})
+    refused = await fill(site)
+    assert (refused.status, "backfill the scheduled job before it" in refused.json["detail"]) == (422, True)
