@@ -45,6 +45,12 @@ def _successes(state: ClusterState, run: Run) -> Iterator[str]:
                 yield run_id
         elif run_id := done_by(unpack_entry(run.job_uid, packed).reason):
             yield run_id
+    # Skipped slots can push an entry out of the ledger while its run, and a failure before it, are still kept.
+    for packed in reversed(state.ended_runs.get(run.job_uid, ())) if run.is_repair else ():
+        if slot_ms_of(packed) == run.slot_ms and has_outcome(packed, RunState.SUCCEEDED):
+            success = unpack_run(run.job_uid, run.job_key, packed)
+            if not _is_by_hand(success):
+                yield success.id
     backfill = state.backfills.get(backfill_of(run.flow or run.id))
     for slot_ms, run_id in backfill.old_successes if backfill is not None else ():
         if slot_ms == run.slot_ms and run_id.partition("/")[0] == run.job_uid:

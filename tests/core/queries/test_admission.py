@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from peercron.core.apply import ledger
 from peercron.core.commands.cluster_pause import PauseCluster
 from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob, ResumeJob
 from peercron.core.commands.members import OpenSession
@@ -300,6 +301,20 @@ def test_a_step_that_found_its_success_leaves_the_outcome_of_its_slot():
     finish(cluster)
     assert [row.outcome for row in cluster.rows("send")] == ["succeeded"] * 3 + ["skipped"] * 3
     assert {entry.outcome for entry in outcomes_by_slot(cluster.state, "default/send").values()} == {RunState.SUCCEEDED}
+
+
+@pytest.mark.parametrize("later", [(), (step("send", "bill"),)])
+def test_a_retry_finds_a_success_that_skipped_slots_have_pushed_out_of_the_ledger(monkeypatch, later):
+    monkeypatch.setattr(ledger, "LEDGER_KEPT_PER_JOB", 10)
+    cluster = after_three_failures(*later)
+    cluster.must(Backfill(BILL, NIGHTS[:1]))
+    finish(cluster)
+    cluster.must(PauseJob(BILL))
+    cluster.run_until(TONIGHT + 10 * DAY)
+    failed = failure(cluster, NIGHTS[0])
+    cluster.must(RetryFlow(failed.flow) if later else RunJob(BILL, again=failed.run_id))
+    finish(cluster)
+    assert successes(cluster) == [NIGHTS[0]]
 
 
 def test_the_name_of_a_job_in_a_reason_does_not_pass_for_a_success():
