@@ -385,7 +385,7 @@ def _hold_back(state: ClusterState, job: Job, in_turn: list[str]) -> None:
     """Take the job's other waiting runs out of all queues, and record why they wait."""
     behind = coded("waits_for_run", in_turn[0]) if in_turn else WAITS_FOR_FLOWS
     for run in live_runs(state, job.uid):
-        if run.state is not RunState.QUEUED or run.id in in_turn or (run.delivery and not waits_for_flow(state, run)):
+        if run.state is not RunState.QUEUED or run.id in in_turn:
             continue
         if run.id in state.unplaced:
             _leave_queues(state, run)

@@ -218,4 +218,5 @@ def runs_in_turn(state: ClusterState, job: Job) -> list[str]:
     if job.definition.overlap is Overlap.ALLOW:
         return [run.id for run in (*under_way, *waiting)]
     chosen = under_way or waiting
-    return [run.id for run in ([run for run in chosen if run.id in state.unplaced] or chosen)[:1]]
+    first = ([run for run in chosen if run.id in state.unplaced and not run.delivery] or chosen)[:1]
+    return [run.id for run in (*first, *[run for run in under_way if run.delivery and run is not first[0]])]

@@ -129,9 +129,9 @@ def test_nothing_that_could_start_stays_waiting(seed: int, some: Some) -> None:
 
 #: Error -> (module, function, replacement that causes the error, a seed that shows it).
 MUTATIONS = {
-    "the end of a flow": (downstream_jobs, "begin_waiting_flows", begins_flows_unmarked, 4),
+    "the end of a flow": (downstream_jobs, "begin_waiting_flows", begins_flows_unmarked, 14),
     "the end of an attempt in a pool": (attempts, "notify_pool_queue", lambda *_: None, 10),
-    "a change of a pool": (pools, "notify_pool_queue", lambda *_: None, 6),
+    "a change of a pool": (pools, "notify_pool_queue", lambda *_: None, 13),
 }
 
 

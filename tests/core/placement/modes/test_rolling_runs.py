@@ -169,7 +169,8 @@ def test_a_retry_of_the_failed_shards_keeps_their_nodes_and_numbers(changes):
     end(state, "b")
     assert run_row(state, second).state is RunState.SUCCEEDED
     assert refused(state, RunJob("default/job", again=second, failed_only=True)) is Refusal.CONFLICT
-    assert nodes(state, start(state, again=first)) == ["a", "b", "c"]
+    assert run_row(state, start(state, again=first)).done_by == second
+    assert nodes(state, start(state, again=second)) == ["a", "b", "c"]
 
 
 def test_a_retry_of_a_shard_whose_node_is_still_offline_is_lost():
