@@ -14,13 +14,14 @@ from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import ALONE, RESULT_DROPPED, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import Night
-from peercron.core.model.runs import Run, RunState
+from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
 from peercron.core.names import RESULTS_MISSING
 from peercron.core.portable_text import without_deep_parts
 from peercron.core.queries.job_keys import last_key
 from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.joins import find_night, is_join, results_of_night
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot
+from peercron.core.queries.packed_runs import slot_ms_of, unpack_run
 from peercron.core.queries.runs import find_run, last_ended_run
 from peercron.core.reasons import parts_of, words
 
@@ -119,9 +120,20 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
     for key, step in steps.items():
         results.add(key, step)
     for key in after:
+        if key in steps and steps[key].state in LIVE_RUN_STATES:
+            _add_last_success(results, state, key, run)
         if key not in steps and key not in results.found and _leaves_results(state, key):
             results.missing.append(f"{results.name(key)} has not run in the flow of this run")
     return results
+
+
+def _add_last_success(results: EarlierResults, state: ClusterState, key: str, run: Run) -> None:
+    """Add the result that a step before this run has left for the slot, before somebody began to repeat that step."""
+    uid = state.job_uids.get(key, "")
+    ended = [unpack_run(uid, key, each) for each in state.ended_runs.get(uid, ()) if slot_ms_of(each) == run.slot_ms]
+    attempts = [each.final_attempt for each in ended if each.state is RunState.SUCCEEDED]
+    if attempts and attempts[-1] is not None and attempts[-1].result:
+        results.found[key] = attempts[-1].result
 
 
 def _add_night(results: EarlierResults, state: ClusterState, join_uid: str, night: Night) -> None:

@@ -97,6 +97,14 @@ def test_a_step_that_was_skipped_gets_the_results_when_it_is_run_alone() -> None
     assert got(state) == ({"extract": {"rows": 5}}, "")
 
 
+def test_a_step_keeps_its_results_while_the_step_before_it_is_repeated() -> None:
+    state = chain()
+    run_id = end(state, result=ROWS)
+    load = running(state)
+    done(state, RunJob("default/extract", again=run_id))
+    assert earlier_results(state, load).found == {"default/extract": ROWS}
+
+
 def test_a_first_step_that_is_repeated_alone_can_still_write_a_result() -> None:
     state = chain()
     done(state, RunJob("default/extract", again=end(state, AttemptState.FAILED), alone=True))
