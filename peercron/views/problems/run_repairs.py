@@ -263,7 +263,7 @@ def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> Repair:
         own is not None
         and of_first is None
         and own.outcome is RunState.SKIPPED
-        and cause_of(own.reason) is Cause.UPSTREAM
+        and cause_of(own.reason) is not Cause.OWN
     )
     if own is not None and not (
         lacks_upstream and allows_backfill(first)

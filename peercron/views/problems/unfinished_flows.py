@@ -8,15 +8,17 @@ from typing import Protocol
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.history_rows import HistoryRow
+from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.planner.joins import waiting_nights
+from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.joins import has_schedule, job_of
 from peercron.core.queries.runs import live_runs
 from peercron.core.queries.unfinished_flows import Cause, is_merged
 from peercron.core.reasons import words
 from peercron.views.json_rows import instant
 from peercron.views.problems.problem import LATER_SUCCESS, RUNS_AGAIN, STOPPED, Problem, Standing
-from peercron.views.problems.run_repairs import backfill_of_step
+from peercron.views.problems.run_repairs import backfill_of_step, scheduled_slots
 
 
 class Unfinished(Protocol):
@@ -56,6 +58,19 @@ def unfinished_problems(
         yield problem._replace(covered_by=covering.get(upstream))
 
 
+def _is_orphan(state: ClusterState, found: Unfinished) -> bool:
+    """Return whether the step belongs to a night of a first job that has been deleted.
+
+    A night that never began has no flow. A new first job can make up for it, if it has a slot at that instant.
+    """
+    row = found.newest
+    if "/" in row.flow:
+        return row.flow.partition("/")[0] not in state.jobs
+    first = job_of(state, first_job(state, row.job_key))
+    is_new = row.outcome == RunState.SKIPPED and first.uid != row.job_uid and first.created_ms >= row.ended_ms
+    return is_new and not scheduled_slots(state, first, row.slot_ms, row.slot_ms)
+
+
 def _problem(state: ClusterState, found: Unfinished) -> Problem:
     row = found.newest
     step = state.flow_steps.get(row.flow, {}).get(row.job_key)
@@ -63,7 +78,7 @@ def _problem(state: ClusterState, found: Unfinished) -> Problem:
     is_live = is_retried or any(run.slot_ms == row.slot_ms for run in live_runs(state, row.job_uid))
     is_stopped = found.cause is Cause.STOPPED
     # The params and results of a flow go with its first job, so no request could give them to the step.
-    is_orphan = "/" in row.flow and row.flow.partition("/")[0] not in state.jobs
+    is_orphan = _is_orphan(state, found)
     is_repaired = found.recovered and found.by_hand and not is_stopped
     if is_orphan or is_repaired or is_merged(state, row.job_key, row.reason):
         standing = Standing.OVER

@@ -11,19 +11,19 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command, runs
-from peercron.core.commands.jobs import ApplyJobs, DeleteJob, MoveJob, PutJob
+from peercron.core.commands.jobs import ApplyJobs, DeleteJob, MoveJob, PauseJob, PutJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.triggers import ManualTrigger
+from peercron.core.model.triggers import EveryTrigger, ManualTrigger
 from peercron.core.queries.history_rows import row_of_entry
 from peercron.core.queries.packed_flows import flows_of
 from peercron.core.queries.runs import last_entry
 from peercron.core.queries.unfinished_flows import Cause
 from peercron.views.flows import flow_view
 from peercron.views.problems.advice import advice_for
-from peercron.views.problems.repairs import RetryFlow, RetryRun
-from tests.core.builders import SECOND, cluster, definition, done, finished, internal_error, job, place
+from peercron.views.problems.repairs import Backfill, RetryFlow, RetryRun
+from tests.core.builders import NOW, SECOND, cluster, definition, done, finished, fired, internal_error, job, place
 from tests.core.invariants import violations
 from tests.views.listed_problems import end_attempts, listed
 
@@ -45,6 +45,21 @@ def test_a_step_that_was_skipped_in_the_flow_of_a_deleted_job_is_not_retried_wit
     skipped = SimpleNamespace(newest=row, cause=Cause.UPSTREAM, slots=1, by_hand=True, recovered=False)
     (problem,) = listed(state, unfinished=[skipped])
     assert (problem.is_open, advice_for(state, problem, 0).repair) == (False, None)
+
+
+@pytest.mark.parametrize(("every_ms", "is_repaired"), [(SECOND, True), (3 * SECOND, False)])
+def test_a_night_that_never_began_is_left_to_a_new_first_job_only_if_that_has_its_slot(every_ms, is_repaired) -> None:
+    state = cluster("a")
+    done(state, ApplyJobs((definition("a", owner="file"), step("b", "default/a"))))
+    done(state, PauseJob("default/a"))
+    fired(state, NOW + SECOND, name="a")
+    first = definition("c", owner="file", trigger=EveryTrigger(every_ms))
+    done(state, ApplyJobs((first, step("b", "default/c")), "file"), NOW + 2 * SECOND)
+    uid = job(state, "b").uid
+    row = row_of_entry(state, uid, "default/b", last_entry(state, uid))
+    skipped = SimpleNamespace(newest=row, cause=Cause.STOPPED, slots=1, by_hand=False, recovered=False)
+    (problem,) = listed(state, unfinished=[skipped])
+    assert isinstance(advice_for(state, problem, 0).repair, Backfill if is_repaired else type(None))
 
 
 def some_edit(dice: Random, state: ClusterState) -> Command:
