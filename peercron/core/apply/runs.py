@@ -270,7 +270,7 @@ def enqueue(
     if is_application_job(job):  # for example, a flow is retried from its first step
         begin(state, job, replace(run, is_repair=False, done_by=""), granting=False)
         end(state, state.runs[run.id], RunState.CANCELLED, coded("runs_in_application", job.key))
-    elif job.definition.mode is Mode.QUEUE and not run.is_repair:  # a repair gets its item when its turn comes
+    elif job.definition.mode is Mode.QUEUE and not _must_wait_for_item(state, run):
         _begin_with_item(state, job, run)
     else:
         begin(state, job, run, granting=granting)
@@ -292,6 +292,21 @@ def _with_admission(state: ClusterState, run: Run, repair: Repair | None, *, is_
         repair = Repair()
     run = replace(run, is_repair=True, is_forced=repair.is_forced or is_rerun, origin=repair.origin)
     return run if run.is_forced else replace(run, done_by=success_of(state, run))
+
+
+def _must_wait_for_item(state: ClusterState, run: Run) -> bool:
+    """Return whether a new run of mode queue gets its item only when its turn comes.
+
+    An earlier item would stand before those of the runs for which this one waits.
+    """
+    return run.is_repair or (state.level >= REPAIRS_LEVEL and bool(waits_for_flow(state, run)))
+
+
+def _lacks_item(state: ClusterState, job: Job, run: Run) -> bool:
+    """Return whether a run whose turn has come must now get its item; see `_must_wait_for_item`."""
+    if job.definition.mode is not Mode.QUEUE or state.level < REPAIRS_LEVEL or run.parent or is_under_way(run):
+        return False
+    return run.is_repair or (run.id in state.flows and state.flows[run.id].beside > 0)
 
 
 def _begin_with_item(state: ClusterState, job: Job, run: Run) -> None:
@@ -366,7 +381,7 @@ def update_turns(state: ClusterState, job: Job, *, granting: bool = True) -> Non
         offered.update(new)
         for run_id in filter(partial(_needs_turn, state), new):
             run = state.runs[run_id]
-            if job.definition.mode is Mode.QUEUE and run.is_repair and not is_under_way(run):
+            if _lacks_item(state, job, run):
                 _post(state, job, run)
             elif granting:
                 take_turn(state, job, run)
@@ -413,6 +428,9 @@ def take_turn(state: ClusterState, job: Job, run: Run) -> None:
         _take_turn_of_shard(state, job, run)
         return
     if not run.parent and not turn_has_come(state, job, run):
+        return
+    if run.id not in state.unplaced and _lacks_item(state, job, run):
+        _post(state, job, run)
         return
     waits_for = held_up(state, job, run)
     if not waits_for and is_shared(job, run):
@@ -647,10 +665,12 @@ def update_waiting_runs(state: ClusterState, job: Job) -> None:
     for run in live_runs(state, job.uid):
         if run.state is not RunState.QUEUED:
             continue
-        if turn_has_come(state, job, run):
-            state.unplaced.setdefault(run.id, state.index)
-        else:
+        if not turn_has_come(state, job, run):
             _leave_queues(state, run)
+        elif run.id not in state.unplaced and _lacks_item(state, job, run):
+            _post(state, job, run)
+        else:
+            state.unplaced.setdefault(run.id, state.index)
 
 
 def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: str = "") -> None:

@@ -317,6 +317,30 @@ def test_a_retry_finds_a_success_that_skipped_slots_have_pushed_out_of_the_ledge
     assert successes(cluster) == [NIGHTS[0]]
 
 
+def test_in_mode_queue_the_item_of_a_waiting_flow_does_not_block_the_repair_of_the_flow_before_it():
+    first = scheduled("bill", "0 2 * * *", flow=FlowPolicy(Overlap.QUEUE_ALL), **BY_QUEUE)
+    cluster = NightlyCluster(None, first, step("send", "bill"))
+    cluster.outcome = lambda run: AttemptState.SUCCEEDED if run.job_key == BILL else None
+    cluster.run_until(NIGHTS[2] + HOUR)
+    cluster.must(RunJob(BILL, again=cluster.rows("bill")[0].run_id))
+    finish(cluster)
+    assert (successes(cluster), cluster.state.runs) == ([NIGHTS[0], *NIGHTS], {})
+    assert len(cluster.state.done_keys["default/bills"]) == 4
+
+
+def test_a_join_that_is_skipped_again_repeats_no_success_after_it():
+    jobs = [scheduled(name, "0 2 * * *") for name in ("bill", "rates")]
+    cluster = NightlyCluster(None, *jobs, step("join", "bill rates"), step("log", "join", require=Require.ALL_DONE))
+    cluster.outcome = lambda run: AttemptState.SUCCEEDED if run.job_key == "default/log" else AttemptState.FAILED
+    cluster.run_until(NIGHTS[0] + 2 * HOUR)
+    cluster.must(RunJob("default/join", again=cluster.rows("join")[0].run_id))
+    for name in ("bill", "rates"):
+        cluster.must(Backfill(f"default/{name}", NIGHTS[:1]))
+        cluster.run_until(cluster.now_ms + 2 * HOUR)
+    assert [row.outcome for row in cluster.rows("join")] == ["skipped", "failed", "skipped"]
+    assert successes(cluster, "log") == [NIGHTS[0]]
+
+
 def test_the_name_of_a_job_in_a_reason_does_not_pass_for_a_success():
     cluster = after_three_failures(step("undone_by", "bill"), step("send", "undone_by"), failing="undone_by", level=4)
     assert [*outcomes_by_slot(cluster.state, "default/send")] == list(NIGHTS)

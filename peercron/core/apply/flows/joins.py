@@ -12,7 +12,7 @@ from functools import cache
 
 from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
-from peercron.core.apply.flows.lifecycle import begin_flow, reopen_step
+from peercron.core.apply.flows.lifecycle import begin_flow, mark_as_repair, reopen_step
 from peercron.core.apply.flows.unfinished import note_end
 from peercron.core.apply.runs import admit, enqueue
 from peercron.core.cluster_state import ClusterState
@@ -245,6 +245,8 @@ def _update_night(
         return
     steps = {end.job_key: Step(end.run_id, (), end.state, 1, end.reason, end.failed, end.needless) for end in ends}
     decision = decide(job.definition.require, None, steps, len(steps)) or Decision()
+    is_repair = bool(before) or any(not end.unscheduled and "/m" in end.run_id for end in ends)
+    repair = _repair_of_night(state, job, [end for end in ends if end.job_key in changed], is_repair=is_repair)
     if decision.why_not:
         run_id = _new_run_id(state, job, events)
         flow_id = _reopen_skipped_flow(state, job, night.slot_ms) if before else ""
@@ -252,11 +254,11 @@ def _update_night(
         if flow_id:
             step = Step(run_id, failed=decision.failed, needless=decision.needless)
             state.flow_steps.setdefault(flow_id, {})[job.key] = step
+        if repair is not None:
+            mark_as_repair(state, flow_id, repair)
         ledger.record_slot(state, job.uid, run_id, night.slot_ms, RunState.SKIPPED, decision.why_not, flow=flow_id)
     else:
-        is_repair = bool(before) or any(not end.unscheduled and "/m" in end.run_id for end in ends)
         at_once = int(is_repair or _follows_at_once(state, job, events))
-        repair = _repair_of_night(state, job, [end for end in ends if end.job_key in changed], is_repair=is_repair)
         _start(state, job, night.slot_ms, max(at_once, *[end.beside for end in ends]), events, repair)
 
 

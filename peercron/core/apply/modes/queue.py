@@ -7,7 +7,7 @@
                   └─▶ received by a consumer outside the job, which acks it (done) or returns it
 
 The item's unique key is the run's id, so each slot has one item and one outcome. One command creates the run and its
-item, and one command ends both.
+item, and one command ends both. Only a repair, and a run that waits for earlier flows, get their items at their turn.
 
 Unless the job's overlap is `allow`, all items of the job belong to one group. The queue then delivers an item only when
 the item before it has left the queue. This order also applies to consumers outside the job.
