@@ -12,6 +12,7 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.runs import PlaceRun
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.jobs import Job
+from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.admission import turn_has_come
 from peercron.core.queries.capacity import ROOM_LEVEL, awaited_members
@@ -55,6 +56,8 @@ def place_run(state: ClusterState, command: PlaceRun) -> Verdict:
         return refuse(state.index, Refusal.NOT_FOUND, "no_run", command.run_id)
     if barrier_is_due(state, run):
         settle(state, run)
+        if run.id not in state.runs and state.level >= REPAIRS_LEVEL:
+            advance(state, run.job_uid)
         return Done(state.index, state.last_token)
     if run.id not in state.unplaced:
         return refuse(state.index, Refusal.NOT_READY, "run_not_waiting", run.id, run.state.value)

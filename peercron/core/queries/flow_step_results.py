@@ -17,6 +17,7 @@ from peercron.core.model.joins import Night
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
 from peercron.core.names import RESULTS_MISSING
 from peercron.core.portable_text import without_deep_parts
+from peercron.core.queries.admission import done_by
 from peercron.core.queries.job_keys import last_key
 from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.joins import find_night, is_join, results_of_night
@@ -119,6 +120,7 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
         steps = (repeated or {}) | steps
     for key, step in steps.items():
         results.add(key, step)
+        _note_old_success(results, state, key, step.reason)
     for key in after:
         if key in steps and steps[key].state in LIVE_RUN_STATES:
             _add_last_success(results, state, key, run)
@@ -136,6 +138,13 @@ def _add_last_success(results: EarlierResults, state: ClusterState, key: str, ru
         results.found[key] = attempts[-1].result
 
 
+def _note_old_success(results: EarlierResults, state: ClusterState, key: str, reason: str) -> None:
+    """If a repair has not repeated a step's success, and that run is no longer kept, note that its result is gone."""
+    if (run_id := done_by(reason)) and key not in results.found and find_run(state, run_id) is None:
+        name = results.name(last_key(key))
+        results.missing.append(f"{name} succeeded for this slot long ago, and its result is no longer kept")
+
+
 def _add_night(results: EarlierResults, state: ClusterState, join_uid: str, night: Night) -> None:
     """Add the results of the flows before a join."""
     for key, result in results_of_night(state, join_uid, night.slot_ms).items():
@@ -146,6 +155,7 @@ def _add_night(results: EarlierResults, state: ClusterState, join_uid: str, nigh
             results.missing.append(f"the result of {results.name(key)} was dropped: {why}")
     for end in night.ends:
         results.add(end.job_key, Step(end.run_id, state=end.state, reason=end.reason))
+        _note_old_success(results, state, end.job_key, end.reason)
         if not end.flow and end.state is RunState.SUCCEEDED and _leaves_results(state, end.job_key):
             results.missing.append(
                 f"the flow of {results.name(end.job_key)} is no longer kept, and neither is its result"

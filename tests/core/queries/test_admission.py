@@ -13,13 +13,13 @@ from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob, ResumeJob
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import Backfill, CancelBackfill, CancelRun, RetryFlow, RunJob
-from peercron.core.model.policies import Concurrency, FlowPolicy, Mode, Overlap, Require
+from peercron.core.model.policies import Backoff, Concurrency, FlowPolicy, Mode, Overlap, Require, Retry
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.queries.joins import outcomes_by_slot
 from peercron.core.queries.runs import find_entry
 from peercron.core.reasons import parts_of
-from tests.core.apply.flows.nightly_cluster import DAY, MONDAY, NightlyCluster, name_of, scheduled, step
-from tests.core.builders import HOUR, info
+from tests.core.apply.flows.nightly_cluster import DAY, MINUTE, MONDAY, NightlyCluster, name_of, scheduled, step
+from tests.core.builders import HOUR, finished, info
 from tests.core.invariants import violations
 
 NIGHTS = tuple(MONDAY + n * DAY + 2 * HOUR for n in range(3))
@@ -339,6 +339,28 @@ def test_a_join_that_is_skipped_again_repeats_no_success_after_it():
         cluster.run_until(cluster.now_ms + 2 * HOUR)
     assert [row.outcome for row in cluster.rows("join")] == ["skipped", "failed", "skipped"]
     assert successes(cluster, "log") == [NIGHTS[0]]
+
+
+def test_a_backfill_goes_on_after_a_run_has_ended_at_the_timeout_of_its_barrier():
+    retry = Retry(1, Backoff.FIXED, HOUR, HOUR)
+    cluster = NightlyCluster(None, scheduled("bill", "0 2 * * *", mode=Mode.PARALLEL, sync=True, retry=retry))
+    cluster.outcome = lambda run: None
+    cluster.must(Backfill(BILL, (DAY, 2 * DAY)))
+    cluster.settle()
+    cluster.must(finished(next(run for run in cluster.state.runs.values() if run.parent), AttemptState.FAILED))
+    cluster.run_until(cluster.now_ms + MINUTE)
+    assert {(run.slot_ms, run.state) for run in cluster.state.runs.values()} == {(2 * DAY, RunState.RUNNING)}
+
+
+def test_items_of_the_level_before_that_wait_for_flows_leave_room_for_the_first_flow():
+    first = scheduled("bill", "0 2 * * *", overlap=Overlap.ALLOW, flow=FlowPolicy(Overlap.QUEUE_ALL), **BY_QUEUE)
+    cluster = NightlyCluster(None, first, level=4)
+    cluster.fail("bill", DAY)
+    cluster.must(Backfill(BILL, (DAY, 2 * DAY)))
+    cluster.settle()
+    cluster.must(OpenSession(replace(info("a"), level=5), 2))
+    cluster.run_until(cluster.now_ms + HOUR)
+    assert successes(cluster) == [DAY, 2 * DAY]
 
 
 def test_the_name_of_a_job_in_a_reason_does_not_pass_for_a_success():

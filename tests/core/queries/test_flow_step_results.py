@@ -9,7 +9,7 @@ import pytest
 
 from peercron.core.apply.flows import lifecycle, results
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands.runs import RunJob
+from peercron.core.commands.runs import Backfill, RunJob
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.triggers import ManualTrigger
@@ -188,3 +188,17 @@ def test_the_text_about_missing_results_is_bounded() -> None:
     told = variables({"load": {f"{n}{'k' * 900}": "\0" for n in range(REASONS_MAX + 7)}})[RESULTS_MISSING]
     assert told.endswith("; and 7 more")
     assert len(told) < 4_000
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+def test_a_backfill_that_does_not_repeat_an_old_success_has_its_result_or_says_so(is_kept: bool) -> None:
+    state = chain()
+    night(state)
+    done(state, Backfill("default/extract", (1,)))
+    end(state, result=ROWS)
+    end(state, AttemptState.FAILED)
+    if not is_kept:
+        del state.ended_runs[job(state, "extract").uid], state.ended_flows[job(state, "extract").uid]
+    done(state, Backfill("default/extract", (1,), judged_index=state.index))
+    missing = "extract succeeded for this slot long ago, and its result is no longer kept"
+    assert got(state) == (({"extract": {"rows": 5}}, "") if is_kept else ({}, missing))

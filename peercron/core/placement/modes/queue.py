@@ -18,7 +18,7 @@ from peercron.core.placement.modes.single import hash_weight, least_loaded, live
 from peercron.core.placement.result import Choice, preferred_members
 from peercron.core.placement.suspect_members import without_suspects
 from peercron.core.placement.workers import ring, takes_any_worker
-from peercron.core.queries.admission import is_under_way
+from peercron.core.queries.admission import is_under_way, waits_for_flow
 from peercron.core.queries.capacity import limit_on_node, live_attempts_of
 from peercron.core.queries.queue_item_runs import queue_index, run_to_continue, waits_in_queue
 from peercron.core.queries.workers import worker_index
@@ -37,7 +37,8 @@ def free_capacity(state: ClusterState, job: Job) -> int:
         return 0
     busy = [run for run_id in live if not waits_in_queue(run := state.runs[run_id])]
     if state.level >= REPAIRS_LEVEL:
-        busy = [run for run in busy if is_under_way(run) or run.id in state.unplaced]
+        begun = [run for run in busy if is_under_way(run) or run.id in state.unplaced]
+        busy = [run for run in begun if not waits_for_flow(state, run)]
     waiting = sum(run.live_attempt is None for run in busy)
     consumers = _consumers(state, job, waiting + TAKEN_PER_JOB_MAX)
     free = sum(
