@@ -35,10 +35,12 @@ def dropped_slot(
     """Return the turn that is lost, or None. `after_ms`: the old trigger counted from here. Raises ScheduleError."""
     trigger = before.definition.trigger
     planned_ms = next_included_slot(before, calendars, edited_ms) if trigger != after.definition.trigger else None
-    if planned_ms is None or isinstance(after.definition.trigger, AtTrigger):  # a new `at` takes the place of the slot
+    if planned_ms is None:
         return None
     next_ms = next_included_slot(after, calendars, edited_ms)
     origin_ms = origins_of(before, calendars, planned_ms)[-1]
+    if isinstance(after.definition.trigger, AtTrigger) and (isinstance(trigger, AtTrigger) or origin_ms > edited_ms):
+        return None  # a new `at` takes the place of the old one, or of a slot that is not yet due
     if origin_ms <= edited_ms:
         is_replaced = next_ms is not None and next_ms <= end_of_day_ms(trigger, planned_ms)
         return None if is_replaced or origin_ms < before.created_ms else Dropped(origin_ms, planned_ms, is_origin=True)

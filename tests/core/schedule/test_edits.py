@@ -237,6 +237,14 @@ def test_the_schedule_is_replaced_while_a_moved_slot_waits(expressions, expected
     assert ledger(cluster) == expected
 
 
+def test_an_at_of_a_later_day_does_not_take_the_place_of_a_moved_slot():
+    cluster = cluster_at("2027-04-30T00:00", moving("0 9 1 * *", Move.NEXT))
+    cluster.run_until(at("2027-05-02T12:00"))
+    cluster.must(PutJob(definition(trigger=AtTrigger(at("2027-05-20T09:00")))))
+    cluster.settle()
+    assert ledger(cluster) == ["05-01 09 missed due_at_edit"]
+
+
 def test_a_paused_job_misses_nothing_through_an_edit():
     cluster = cluster_at("2027-02-09T00:00", scheduled("job", "30 2 * * *"))
     cluster.run_until(at("2027-02-09T02:15"))
