@@ -28,7 +28,8 @@ _UNDONE: Final = (
 _IS_MISSED: Final = f"outcome IN ({', '.join(map(str, _MISSED))})"
 _IS_DUE: Final = (
     "NOT manual OR name LIKE '%-%' OR EXISTS"
-    " (SELECT 1 FROM runs AS due WHERE due.job = bad.job AND due.slot_ms = bad.slot_ms AND NOT due.manual)"
+    " (SELECT 1 FROM runs AS due WHERE due.job = bad.job AND due.slot_ms = bad.slot_ms"
+    " AND (NOT due.manual OR due.name LIKE '%-%'))"
 )
 
 

@@ -266,7 +266,7 @@ def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> Repair:
         and cause_of(own.reason) is not Cause.OWN
     )
     if own is not None and not (
-        lacks_upstream and allows_backfill(first)
+        lacks_upstream and allows_backfill(first) and scheduled_slots(state, first, slot_ms, slot_ms)
     ):  # the flow is no longer kept, or an edit has moved the job to this flow
         return _retry(state, job, own.run_id)
     return backfill_of_step(state, key, slot_ms, slot_ms)

@@ -14,13 +14,15 @@ from peercron.client import Connection
 from peercron.core.commands.alerts import SetChannel
 from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
 from peercron.core.commands.message_queues import PutItem
+from peercron.core.commands.runs import Backfill, CancelRun
 from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind
 from peercron.core.model.policies import Mode, Require
+from peercron.core.model.runs import AttemptState
 from peercron.core.names import short_name
 from peercron.views.repair_texts import repair_text
 from tests.cli.conftest import Shell
 from tests.cli.monitoring.troubled_cluster import HOURLY, JOBS, TOKEN, WORKERS, TroubledCluster, error_of, step
-from tests.core.builders import HOUR, definition
+from tests.core.builders import HOUR, definition, finished
 
 WORDS = {"healthy": "healthy", "attention": "needs attention", "degraded": "degraded"}
 
@@ -166,6 +168,20 @@ def test_a_backfill_begins_where_the_failures_began_although_the_period_is_short
     (line,) = get(cluster, "/v1/report?since=90m")["troubles"]
     assert {("default/backup", line["command"])} == home(cluster)
     assert line["repair"]["kind"] == "backfill"
+
+
+def test_a_slot_stays_undone_if_its_backfill_was_cancelled_and_the_retry_has_failed(cluster: TroubledCluster) -> None:
+    cluster.add(JOBS["runs"][0])
+    cluster.do(Backfill("default/backup", (cluster.state.now_ms // HOUR * HOUR,)))
+    (run,) = cluster.state.runs.values()
+    cluster.do(CancelRun(run.id))
+    cluster.do(finished(run, AttemptState.CANCELLED))
+    cluster.fails = lambda work: True
+    repair(cluster, f"peercron run retry {run.id}")
+    hours(cluster, ".")
+    ((_, command),) = home(cluster)
+    repair(cluster, command)
+    assert cluster.undone == set()
 
 
 def test_a_backfill_spans_no_slot_that_a_pause_has_skipped(cluster: TroubledCluster) -> None:

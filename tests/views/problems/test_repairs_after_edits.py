@@ -23,6 +23,7 @@ from peercron.core.queries.unfinished_flows import Cause
 from peercron.views.flows import flow_view
 from peercron.views.problems.advice import advice_for
 from peercron.views.problems.repairs import Backfill, RetryFlow, RetryRun
+from peercron.views.problems.run_repairs import repair_of_step
 from tests.core.builders import NOW, SECOND, cluster, definition, done, finished, fired, internal_error, job, place
 from tests.core.invariants import violations
 from tests.views.listed_problems import end_attempts, listed
@@ -60,6 +61,7 @@ def test_a_night_that_never_began_is_left_to_a_new_first_job_only_if_that_has_it
     skipped = SimpleNamespace(newest=row, cause=Cause.STOPPED, slots=1, by_hand=False, recovered=False)
     (problem,) = listed(state, unfinished=[skipped])
     assert isinstance(advice_for(state, problem, 0).repair, Backfill if is_repaired else type(None))
+    assert isinstance(repair_of_step(state, "default/b", row.slot_ms), Backfill) == is_repaired
 
 
 def some_edit(dice: Random, state: ClusterState) -> Command:
