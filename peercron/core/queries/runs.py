@@ -118,8 +118,9 @@ def oldest_requested_slot_ms(state: ClusterState, job_uid: str, *, default: int)
 
 
 def last_ended_run(state: ClusterState, job_uid: str) -> Run | None:
-    """Return the last ended run of the job, or None if no run has ended."""
-    return next(_unpacked_runs(state, job_uid, reversed(state.ended_runs.get(job_uid, ()))), None)
+    """Return the last ended run of the job, or None. A run that was skipped because its slot had succeeded is none."""
+    ended = _unpacked_runs(state, job_uid, reversed(state.ended_runs.get(job_uid, ())))
+    return next((run for run in ended if run.state is not RunState.SKIPPED), None)
 
 
 def duration_of_last_run(state: ClusterState, job_uid: str) -> int | None:

@@ -202,3 +202,15 @@ def test_a_backfill_that_does_not_repeat_an_old_success_has_its_result_or_says_s
     done(state, Backfill("default/extract", (1,), judged_index=state.index))
     missing = "extract succeeded for this slot long ago, and its result is no longer kept"
     assert got(state) == (({"extract": {"rows": 5}}, "") if is_kept else ({}, missing))
+
+
+def test_a_run_that_found_its_success_does_not_hide_that_its_job_leaves_results() -> None:
+    state = chain()
+    night(state)
+    done(state, Backfill("default/extract", (1,)))
+    end(state, result=ROWS)
+    end(state, AttemptState.FAILED)
+    done(state, Backfill("default/extract", (1,), judged_index=state.index))
+    end(state, AttemptState.FAILED)
+    done(state, RunJob("default/load"))
+    assert got(state) == ({}, "extract has not run in the flow of this run")
