@@ -110,7 +110,7 @@ async def test_each_flow_has_its_error_line_and_a_retry_says_what_it_repeats(fle
     add_job(fleet, "extract", "true", webhook=True)
     shell = "echo x >> n; echo error: table $(wc -l < n) is locked; exit 1"
     add_job(fleet, "load", shell, after=["extract"])
-    add_job(fleet, "mail", "true", after=["load"], require="all_done")
+    add_job(fleet, "mail", "true", after=["extract", "load"], require="any_succeeded")
     for _ in range(2):
         flow = f"/v1/flows/{quote(fleet.start_run('extract'), safe='')}"
         wait_for(lambda flow=flow: fleet.request("GET", flow)["finished_at"], "the end of the flow")
