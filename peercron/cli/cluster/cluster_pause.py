@@ -16,7 +16,8 @@ from peercron.cli.output import print_message, print_record
 def pause(for_: float | None, until: str | None) -> None:
     """Pause the schedules of all jobs.
 
-    Slots that come due are skipped, and the ledger says why. Active runs continue. `peercron resume` ends the pause.
+    Slots that come due are skipped, and the ledger says why. Active runs continue, and backfills wait.
+    `peercron resume` ends the pause.
     """
     from peercron.formats.api import cluster as api
 

@@ -53,7 +53,7 @@ def with_note(state: ClusterState, repair: Repair) -> Repair:
     is_admitted = state.level >= REPAIRS_LEVEL
     waiting = [job for job, _ in reached] if is_admitted and isinstance(repair, Backfill) else later
     paused = [short_name(job.key) for job in waiting if job.paused]
-    resume = ["the cluster"] * bool(state.paused and later) + paused
+    resume = ["the cluster"] * bool(state.paused and waiting) + paused
     repeated = [
         short_name(job.key)
         for job, is_done in reached

@@ -6,6 +6,7 @@ import pytest
 
 from peercron.core.apply import apply
 from peercron.core.commands import runs as commands
+from peercron.core.commands.cluster_pause import PauseCluster
 from peercron.core.commands.jobs import PauseJob, ResumeJob
 from peercron.core.commands.members import ExpireSession
 from peercron.core.commands.message_queues import PutItem, PutQueue, TakeItem
@@ -305,6 +306,13 @@ def test_the_note_of_a_backfill_names_the_successes_of_its_flows() -> None:
     assert (repair(state).kind, repair(state).note) == ("backfill", "first resume job")
     state.level = 4
     assert (repair(state).kind, repair(state).note) == ("backfill", "also repeats mail, which had succeeded")
+
+
+def test_the_note_of_a_backfill_names_the_pause_of_the_cluster() -> None:
+    state = with_job()
+    run_slots(state, "xx")
+    done(state, PauseCluster(True))
+    assert (repair(state).kind, repair(state).note) == ("backfill", "first resume the cluster")
 
 
 def test_failed_shards_are_not_retried_on_a_node_that_the_job_has_lost() -> None:
