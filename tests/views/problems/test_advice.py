@@ -311,7 +311,7 @@ def test_the_note_of_a_backfill_names_the_successes_of_its_flows() -> None:
 def test_the_note_of_a_backfill_names_the_pause_of_the_cluster() -> None:
     state = with_job()
     run_slots(state, "xx")
-    done(state, PauseCluster(True))
+    done(state, PauseCluster())
     assert (repair(state).kind, repair(state).note) == ("backfill", "first resume the cluster")
 
 
