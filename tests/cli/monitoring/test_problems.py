@@ -19,6 +19,7 @@ from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind
 from peercron.core.model.policies import Mode, Require
 from peercron.core.model.runs import AttemptState
 from peercron.core.names import short_name
+from peercron.core.queries.packed_flows import find_flow
 from peercron.views.repair_texts import repair_text
 from tests.cli.conftest import Shell
 from tests.cli.monitoring.troubled_cluster import HOURLY, JOBS, TOKEN, WORKERS, TroubledCluster, error_of, step
@@ -358,3 +359,16 @@ def test_the_run_of_an_item_is_not_retried_when_its_job_no_longer_takes_items(cl
     assert views_without(cluster, "peercron queue replay mails # first resume mail") == []
     cluster.add(definition("mail", trigger=HOURLY))
     assert [command for _, command in home(cluster) if "retry" in command] == []
+
+
+def test_the_failed_repair_of_an_older_flow_does_not_hide_the_newer_one(cluster: TroubledCluster) -> None:
+    cluster.add(*JOBS["flows"])
+    for failing in (("spread", "rates"), ("spread",)):
+        cluster.fails = lambda work, failing=failing: work[0] in failing
+        cluster.next_hour()
+    cluster.fails = lambda work: False
+    (problem,) = [each for each in cluster.state.problems.values() if each.kind == "flow"]
+    older = f"{cluster.state.job_uids['default/extract']}/{problem.slot_ms - HOUR}"
+    repair(cluster, f"peercron run retry {find_flow(cluster.state, older).steps['default/spread'].run_id} --failed")
+    repair(cluster, f"peercron flow retry {older}")
+    assert {subject for subject, _ in home(cluster)} == {"default/spread"}

@@ -20,6 +20,7 @@ from peercron.core.commands.alerts import SilenceAlerts
 from peercron.core.limits import INSTANT_MS_MAX, KEY_BYTES_MAX, REASON_LENGTH_MAX, RUNS_OF_LOST_NODE_KEPT, SILENCES_MAX
 from peercron.core.model.alerts import OF_JOBS, OF_NODES, OUTCOMES_LEVEL, NoticeKind, Problem, ProblemKind, Silence
 from peercron.core.model.alerts import problem_id as problem_id
+from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import RunState
 from peercron.core.names import matches
 from peercron.core.portable_text import is_printable
@@ -103,11 +104,15 @@ def open_problem(
     slot_ms: int = 0,
     step: str = "",
 ) -> None:
-    """Open a problem. If it is open already, count one more failure. `slot_ms`, `step`: see `Problem`."""
-    kept = shortened(coded_again(reason), REASON_LENGTH_MAX)
-    problem = replace(_counted(state, kind, subject), run_id=run_id, reason=str(kept))
-    if state.level >= OUTCOMES_LEVEL:
-        problem = replace(problem, slot_ms=max(problem.slot_ms, slot_ms), step=step)
+    """Open a problem. If it is open already, count one more failure. `slot_ms`, `step`: see `Problem`.
+
+    The problem of a flow stays that of its newest slot, because only that slot's step can end it.
+    """
+    problem = _counted(state, kind, subject)
+    if not (state.level >= REPAIRS_LEVEL and problem.step and 0 < slot_ms < problem.slot_ms):
+        problem = replace(problem, run_id=run_id, reason=str(shortened(coded_again(reason), REASON_LENGTH_MAX)))
+        if state.level >= OUTCOMES_LEVEL:
+            problem = replace(problem, slot_ms=max(problem.slot_ms, slot_ms), step=step)
     tell_what_is_due(state, problem)
 
 
