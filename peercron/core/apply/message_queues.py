@@ -128,6 +128,17 @@ def remove_from_queue(state: ClusterState, queue_key: str, item: Item) -> None:
         del state.items[queue_key]
 
 
+def delete_waiting_item(state: ClusterState, queue_key: str, item: Item) -> None:
+    """Delete an item that is not in flight."""
+    index = queue_index(state, queue_key)
+    del index.items[item.id]
+    index.discard(item, state.now_ms)
+    if not index.items:
+        del state.items[queue_key]
+    forget(state, item)
+    state.touch_queue(*queue_key.split("/"))
+
+
 def forget(state: ClusterState, item: Item) -> None:
     """Subtract a deleted item from `state.item_count` and `state.item_bytes`."""
     state.item_count -= 1

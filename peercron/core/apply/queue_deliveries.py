@@ -13,6 +13,7 @@ from peercron.core.apply.call_results import call_of, keep_result
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.leases import ENDS, begin_lease, drop_lease, refusal_of_ttl
 from peercron.core.apply.message_queues import (
+    delete_waiting_item,
     forget,
     move_to_dead_letters,
     no_queue,
@@ -223,18 +224,13 @@ def remove_item_of_run(state: ClusterState, run: Run) -> None:
     id_ = index.keys.get(run.id)
     if id_ is None:
         return
-    items = state.items[run.posted]
-    item = items[id_]
+    item = state.items[run.posted][id_]
     if item.token:
         take_from_delivery(state, item.token, (id_,))
         remove_from_queue(state, run.posted, item)
+        forget(state, item)
     else:
-        del items[id_]
-        index.discard(item, state.now_ms)
-        if not items:
-            del state.items[run.posted]
-    forget(state, item)
-    state.touch_queue(*run.posted.split("/"))
+        delete_waiting_item(state, run.posted, item)
 
 
 def _remove_done_items(state: ClusterState, delivery: Delivery, items: Iterable[int]) -> None:

@@ -15,7 +15,7 @@ from dataclasses import replace
 
 from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
-from peercron.core.apply.flows.lifecycle import begin_flow
+from peercron.core.apply.flows.lifecycle import begin_flow, mark_as_repair
 from peercron.core.apply.message_queues import DEPARTURES
 from peercron.core.apply.modes.queue import put_item_for_run
 from peercron.core.apply.queue_deliveries import (
@@ -23,6 +23,7 @@ from peercron.core.apply.queue_deliveries import (
     pause_of_item_ms,
     remove_item_of_run,
     return_items,
+    settle_item,
     take_from_delivery,
 )
 from peercron.core.apply.runs import advance, begin, end, take_turn, update_waiting_runs
@@ -33,9 +34,11 @@ from peercron.core.limits import ATTEMPTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.message_queues import Item
 from peercron.core.model.policies import Mode
+from peercron.core.model.repairs import REPAIRS_LEVEL, Repair
 from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.modes.queue import free_capacity
-from peercron.core.queries.queue_item_runs import posted_run, queue_index, run_to_continue, waits_in_queue
+from peercron.core.queries.admission import success_of
+from peercron.core.queries.queue_item_runs import posted_run, queue_index, run_to_continue, slot_of_item, waits_in_queue
 from peercron.core.queries.retries import has_failed_for_good
 from peercron.core.queries.runs import live_runs
 from peercron.core.reasons import coded
@@ -61,17 +64,29 @@ def take_item(state: ClusterState, command: TakeItem) -> Verdict:
         take_turn(state, job, pulled)
     else:
         run_id = ledger.run_id_of_event(job.uid, state.index)
-        token = create_delivery(state, queue, 1, f"run {run_id}")
-        run = Run(
-            *(run_id, job.uid, job.key, state.now_ms, False, RunState.QUEUED),
-            created_ms=state.now_ms,
-            params=job.definition.params,
-            delivery=token,
-            flow=begin_flow(state, job, run_id, state.now_ms, ()),
-        )
-        begin(state, job, run)
+        _begin_for_item(state, job, run_id, head, create_delivery(state, queue, 1, f"run {run_id}"))
     state.touch(job.uid)
     return Done(state.index, run_id)
+
+
+def _begin_for_item(state: ClusterState, job: Job, run_id: str, item: Item, token: int) -> None:
+    """Create the run for a received item. That for the replayed dead letter of a slot is a repair of this slot."""
+    replayed_ms = slot_of_item(state, job.uid, item) if state.level >= REPAIRS_LEVEL else None
+    slot_ms = state.now_ms if replayed_ms is None else replayed_ms
+    run = Run(
+        *(run_id, job.uid, job.key, slot_ms, False, RunState.QUEUED),
+        created_ms=state.now_ms,
+        params=job.definition.params,
+        delivery=token,
+        flow=begin_flow(state, job, run_id, slot_ms, ()),
+    )
+    if replayed_ms is not None:
+        mark_as_repair(state, run.flow, Repair())
+        run = replace(run, is_repair=True)
+        if done_by := success_of(state, run):
+            settle_item(state, token, "", done=True)
+            run = replace(run, delivery=0, done_by=done_by)
+    begin(state, job, run)
 
 
 def return_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason: str) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from base64 import b64encode
 from dataclasses import replace
 from json import dumps, loads
@@ -9,19 +10,24 @@ from typing import Any
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX, NAME_LENGTH_MAX
+from peercron.core.model.flows import ALONE
 from peercron.core.model.jobs import Definition
 from peercron.core.model.message_queues import DEAD_LETTER_SUFFIX, Item, QueueIndex
 from peercron.core.model.policies import Guarantee, Mode
+from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import HttpTask, Task
 from peercron.core.model.triggers import ManualTrigger, QueueTrigger
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import PORTABLE_LEVEL, quoted
+from peercron.core.queries.runs import find_run
 from peercron.core.reasons import coded
 
 #: From this feature level on, an item that was returned to its queue gets a new run if the old run is still running.
 #: See `run_to_continue`.
 RETURNED_ITEMS_LEVEL = 3
+#: Matches the start of `payload_of`: the run and its slot.
+_OWN_PAYLOAD = re.compile(rb'\{"job":"[^"]*","run":"([^"]*)","slot":([0-9]{1,14}),')
 
 
 def queue_index(state: ClusterState, key: str) -> QueueIndex:
@@ -75,12 +81,29 @@ def waits_in_queue(run: Run) -> bool:
 def payload_of(run: Run) -> bytes:
     """Return JSON that identifies a run. In mode queue, it is the payload of the item that the job creates for the run.
 
-    >>> from peercron.core.model.runs import RunState
+    >>> from peercron.core.model.flows import ALONE
+    from peercron.core.model.repairs import backfill_of
+    from peercron.core.queries.runs import find_run
+    from peercron.core.model.runs import RunState
     >>> payload_of(Run("1/1000", "1", "default/a", 1_000, False, RunState.QUEUED, 1_000, params=(("day", "mon"),)))
     b'{"job":"default/a","run":"1/1000","slot":1000,"params":{"day":"mon"}}'
     """
     facts = {"job": run.job_key, "run": run.id, "slot": run.slot_ms, "params": dict(run.params)}
     return dumps(facts, separators=(",", ":")).encode()
+
+
+def slot_of_item(state: ClusterState, job_uid: str, item: Item) -> int | None:
+    """Return the slot whose ended run has left this item behind, or None if the job has no such slot.
+
+    Events and requests are no slots: several of them can have the same instant.
+    """
+    found = _OWN_PAYLOAD.match(item.payload) if item.key.startswith(f"{job_uid}/") else None
+    if found is None or item.key in state.runs or found[1] != item.key.encode(errors="replace"):
+        return None
+    run = find_run(state, item.key)
+    first_id = run.flow if run is not None and run.flow not in ("", ALONE) else item.key
+    is_repair = bool(backfill_of(first_id)) or (run is not None and run.is_repair and not run.origin)
+    return int(found[2]) if is_repair or first_id.partition("/")[2].isdecimal() else None
 
 
 def item_of(state: ClusterState, run: Run) -> dict[str, Any]:

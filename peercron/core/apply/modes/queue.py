@@ -17,14 +17,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from peercron.core.apply.message_queues import enqueue
+from peercron.core.apply.message_queues import delete_waiting_item, enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
 from peercron.core.model.jobs import Job
 from peercron.core.model.message_queues import Item
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import Run
-from peercron.core.queries.queue_item_runs import payload_of, posted_run, queue_index, waits_in_queue
+from peercron.core.queries.queue_item_runs import payload_of, posted_run, queue_index, slot_of_item, waits_in_queue
 from peercron.core.reasons import coded, stored
 
 
@@ -35,6 +35,8 @@ def put_item_for_run(state: ClusterState, job: Job, run: Run, *, delay_ms: int =
     group = "" if job.definition.overlap is Overlap.ALLOW else job.uid
     priority = -1 if run.is_repair and not group else 0  # the items of slots go before those of repairs
     state.runs[run.id] = replace(run, posted=key)
+    if run.is_repair and not run.origin:
+        _drop_former_items(state, key, run)
     item = enqueue(
         state, namespace, name, payload_of(run), key=run.id, priority=priority, group=group, delay_ms=delay_ms
     )
@@ -44,6 +46,16 @@ def put_item_for_run(state: ClusterState, job: Job, run: Run, *, delay_ms: int =
         return coded("item_done_before", key, item)
     note_on_run(state, key, queue_index(state, key).items[item], coded("item_waits", item, key))
     return ""
+
+
+def _drop_former_items(state: ClusterState, queue_key: str, repair: Run) -> None:
+    """Delete the dead letters of the repair's slot, also replayed ones that wait. The repair does their work."""
+    queue = state.queues.get(queue_key)
+    for key in (queue_key, f"{queue.namespace}/{queue.dead_letter_name}") if queue is not None else ():
+        waiting = [item for item in state.items.get(key, {}).values() if item.key and not item.token]
+        for item in waiting:
+            if slot_of_item(state, repair.job_uid, item) == repair.slot_ms:
+                delete_waiting_item(state, key, item)
 
 
 def note_on_run(state: ClusterState, queue_key: str, item: Item, where: str) -> None:
