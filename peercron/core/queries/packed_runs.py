@@ -13,7 +13,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import fields
-from functools import cache
+from functools import cache, lru_cache
 from json import dumps, loads
 from json.encoder import encode_basestring as quoted
 from operator import attrgetter
@@ -24,6 +24,10 @@ from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, Ru
 from peercron.core.reasons import coded
 from peercron.core.stored_format import level_of_field
 
+#: The choice of a repair looks at a run several times. Unpacking thousands of shards each time would hold the event
+#: loop, so the last few runs of more than this size stay unpacked.
+LARGE_RUN_BYTES = 64 * 1024
+LARGE_RUNS_KEPT = 2
 #: The first fields of a packed run that has no attempts of its own, such as a run with shards.
 _HEAD_WITHOUT_ATTEMPTS = re.compile(rb'\["[^"\\]*",-?\d+,"(\w+)",(\d+),\[\],(\d+),')
 #: The outcome and the start of the reason in the ledger entry of a run whose slot had succeeded.
@@ -116,6 +120,15 @@ def _attempt(attempt: Attempt) -> str:
 
 def unpack_run(job_uid: str, job_key: str, packed: bytes) -> Run:
     """Return the run that `pack_run` packed."""
+    return (_unpack_large_run if len(packed) > LARGE_RUN_BYTES else _unpack_run)(job_uid, job_key, packed)
+
+
+@lru_cache(maxsize=LARGE_RUNS_KEPT)
+def _unpack_large_run(job_uid: str, job_key: str, packed: bytes) -> Run:
+    return _unpack_run(job_uid, job_key, packed)
+
+
+def _unpack_run(job_uid: str, job_key: str, packed: bytes) -> Run:
     named, slot_ms, state, created_ms, attempts, finished_ms, reason, cancel_requested, *newer = loads(packed)
     given = {name: value for (name, _), value in zip(_newer_defaults(Run), newer, strict=False)}
     ended = tuple([_unpack_shard(*fields) for fields in given.pop("ended", ())])
