@@ -14,7 +14,7 @@ from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import refusal_of_existence
-from peercron.core.queries.runs import newest_slot_ms, oldest_requested_slot_ms, runs_of
+from peercron.core.queries.runs import newest_slot_ms, oldest_slot_of_trigger_ms, runs_of
 from peercron.core.queries.slot_outcomes import ledger_lacks_through_ms
 from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_rule, has_moves
@@ -24,6 +24,7 @@ from peercron.core.schedule.edits import (
     cursor_after_edit,
     former_calendars,
     start_of_schedule_ms,
+    trigger_since_ms,
     with_former_calendars,
 )
 from peercron.core.schedule.slots import without_dates
@@ -92,9 +93,9 @@ def after_edit(
 
 
 def _decided_span(state: ClusterState, job: Job) -> tuple[int, int]:
-    """Return two instants between which are all slots of the job that have a run or a ledger entry."""
+    """Return two instants between which are all slots of the job's trigger that have a run or a ledger entry."""
     is_unknown = isinstance(job.definition.trigger, AtTrigger) or ledger_lacks_through_ms(state, job.uid) >= 0
-    first_ms = 0 if is_unknown else oldest_requested_slot_ms(state, job.uid, default=job.created_ms)
+    first_ms = 0 if is_unknown else oldest_slot_of_trigger_ms(state, job.uid, since_ms=trigger_since_ms(job))
     return first_ms, newest_slot_ms(state, job.uid)
 
 

@@ -9,9 +9,11 @@ from typing import NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RECENT_RUNS_KEPT
+from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import Attempt, LedgerEntry, Run, RunState, Shard
 from peercron.core.queries.packed_runs import (
     decided_ms_of,
+    id_of_packed,
     is_of_request,
     packed_rows_of,
     slot_ms_of,
@@ -19,6 +21,7 @@ from peercron.core.queries.packed_runs import (
     unpack_run,
 )
 
+_DUE_AT_EDIT = b"due_at_edit"
 #: The ledger is in the order in which runs end. The newest slot is among this many entries of scheduled slots.
 _ENTRIES_OUT_OF_ORDER = 8
 
@@ -109,12 +112,21 @@ def newest_slot_ms(state: ClusterState, job_uid: str) -> int:
     return max(slots, default=0)
 
 
-def oldest_requested_slot_ms(state: ClusterState, job_uid: str, *, default: int) -> int:
-    """Return the oldest slot of the live runs and of the requests in the ledger, or `default` if that is older."""
-    entries = state.ledger.get(job_uid, ())
+def oldest_slot_of_trigger_ms(state: ClusterState, job_uid: str, *, since_ms: int) -> int:
+    """Return an instant before which no slot of the trigger that began at `since_ms` has a run or a ledger entry.
+
+    Only a backfill reaches back before its start, and the slot that the edit itself has cost.
+    """
+    entries = packed_since(state, job_uid, since_ms)
+    slots = [run.slot_ms for run in live_runs(state, job_uid) if run.created_ms >= since_ms and backfill_of(run.id)]
     # An edit of a calendar asks this for each of its jobs. `max` is fast, and requests sort after all other entries.
-    requests = filter(is_of_request, entries) if is_of_request(max(entries, default=b"")) else ()
-    return min([default, *map(slot_ms_of, requests), *[run.slot_ms for run in live_runs(state, job_uid)]])
+    if is_of_request(max(entries, default=b"")):
+        slots += [
+            slot_ms_of(each) for each in filter(is_of_request, entries) if backfill_of(id_of_packed(job_uid, each))
+        ]
+    if _DUE_AT_EDIT in b"".join(entries):
+        slots += [slot_ms_of(each) for each in entries if _DUE_AT_EDIT in each]
+    return min([since_ms, *slots])
 
 
 def last_ended_run(state: ClusterState, job_uid: str) -> Run | None:

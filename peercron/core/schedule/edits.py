@@ -74,16 +74,25 @@ def former_calendars(
     `with_former_calendars` completes the row.
     """
     old, new, today = before[0], after[0], now_ms // DAY_MS
-    if not isinstance(old.trigger, TIMED) or not (old.include or old.exclude or new.include or new.exclude):
+    keeps_trigger = old.trigger == new.trigger  # a replaced one may come back, and then has other calendars
+    has_calendars = old.include or old.exclude or new.include or new.exclude
+    if not isinstance(old.trigger, TIMED) or (keeps_trigger and not has_calendars):
         return None
     first_day = today + _DAYS_AHEAD + 1 - 8 * _BYTES
     old_bits, new_bits = (included_bits(*each, range(first_day, first_day + 8 * _BYTES)) for each in (before, after))
     changed = old_bits ^ new_bits
     if old.move is None and new.move is None:  # a later `move` only needs to know which slots were skipped
         changed &= (1 << (today + _ZONE_DAYS + 1 - first_day)) - 1
-    if not changed and old.move is new.move and (old.move is None or old.trigger == new.trigger):
+    if not changed and old.move is new.move and keeps_trigger:
         return None
     return FormerCalendars(now_ms, 0, 0, old.move, first_day, old_bits.to_bytes(_BYTES, "little"), trigger=old.trigger)
+
+
+def trigger_since_ms(job: Job) -> int:
+    """Return since when the job has its trigger, whatever its dates. If that is forgotten, return an earlier time."""
+    present = without_dates(job.definition.trigger)
+    edits = [row.edited_ms for row in job.former_calendars if without_dates(row.trigger or present) != present]
+    return max(edits, default=job.created_ms)
 
 
 def with_former_calendars(job: Job, former: FormerCalendars, cursor: Cursor, decided: tuple[int, int]) -> Job:

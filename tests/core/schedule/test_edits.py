@@ -170,6 +170,38 @@ def test_the_past_slots_of_a_new_schedule_follow_the_present_calendars():
     assert slots_now(cluster, *february).slots == (at("2027-02-06T09:00"),)
 
 
+@pytest.mark.parametrize(("is_backfilled", "expected"), [(False, "02-06"), (True, "02-08")])
+def test_a_slot_before_the_start_of_its_schedule_keeps_its_instant_only_after_a_backfill(is_backfilled, expected):
+    cluster = cluster_at("2027-02-04T12:00", moving("0 2 * * *", Move.NEXT))
+    cluster.backfill("job", at("2027-02-01T00:00"), cluster.now_ms)
+    cluster.run_until(at("2027-02-09T12:00"))
+    cluster.must(PutJob(moving("0 9 6 * *", Move.NEXT)))
+    february = at("2027-02-01T00:00"), cluster.now_ms
+    if is_backfilled:
+        cluster.backfill("job", *february)
+    cluster.must(SetCalendar("closed", ("sun",)))
+    assert slots_now(cluster, *february).slots == (at(f"2027-{expected}T09:00"),)
+
+
+def test_a_slot_that_a_new_schedule_has_missed_keeps_its_instant():
+    cluster = cluster_at("2027-02-09T00:00", moving("30 2 * * *", Move.NEXT))
+    cluster.run_until(at("2027-02-09T02:15"))
+    cluster.must(PutJob(moving("0 2 * * *", Move.NEXT)))
+    cluster.settle()
+    cluster.must(SetCalendar("closed", ("02-09",)))
+    state, row = cluster.state, job(cluster.state)
+    assert origins_of(row, state.calendars, at("2027-02-10T02:00")) == [at("2027-02-10T02:00")]
+
+
+def test_a_slot_that_ran_is_not_moved_by_a_calendar_that_came_under_another_schedule():
+    cluster = cluster_at("2027-02-06T00:00", scheduled("job", "0 9 6 * *"))
+    cluster.run_until(at("2027-02-07T00:00"))
+    for row in (scheduled("job", "0 9 20 * *"), moving("0 9 20 * *", Move.NEXT), moving("0 9 6 * *", Move.NEXT)):
+        cluster.must(PutJob(row))
+    cluster.run_until(at("2027-02-09T00:00"))
+    assert ran(cluster) == ["02-06 09"]
+
+
 def test_a_slot_keeps_its_instant_when_its_schedule_comes_back():
     cluster = cluster_at("2027-02-05T00:00", moving("0 9 6 * *", Move.NEXT))
     cluster.run_until(at("2027-02-09T00:00"))
