@@ -78,7 +78,7 @@ class Job:
     #: When it got its present trigger.
     trigger_since: int
     slots: dict[int, Slot] = field(default_factory=dict)
-    #: Origins of the slots that lay before the start of the trigger. They were never due.
+    #: Origins of the slots that lay before the start of the trigger. They are not due, unless an edit moves them ahead.
     bygone: set[int] = field(default_factory=set)
     after: tuple[str, ...] = ()
     is_paused: bool = False
@@ -144,6 +144,8 @@ class Model:
         self.calendars: dict[str, list[str]] = {}
         #: (family, instant of a run) -> its slots.
         self.nights: dict[tuple[str, int], Night] = {}
+        #: Those that only a deleted first job had. Their flows may still go on.
+        self._former_nights: set[tuple[str, int]] = set()
         self.live: dict[str, Run] = {}
         self.ended: list[Run] = []
         #: The request that the cluster is answering.
@@ -208,11 +210,13 @@ class Model:
         """Take a new first job of a flow. Its slots are other slots, so its steps know only their own instants."""
         for (uid, _), work in self.work.items():
             work.is_done &= self.jobs[uid].family != family
+        self._former_nights |= {key for key in self.nights if key[0] == family}
 
     def _compute_slots(self, job: Job, *, is_new_trigger: bool) -> None:
         job.slots = slots_of(job.table, self.calendars, self.start - 15 * DAY, self.start + 45 * DAY)
         if is_new_trigger:
             job.bygone = {origin for origin, slot in job.slots.items() if slot.at <= self.now}
+        job.bygone -= {origin for origin, slot in job.slots.items() if slot.at > self.now}
         for origin, slot in job.slots.items():
             self.work[job.uid, origin].instants |= {origin, slot.at}
             self.work[job.uid, origin].included |= {slot.at} if slot.runs else set()
@@ -275,6 +279,8 @@ class Model:
             works[origin].turn = works[origin].turn or at
         known = self.nights.get((job.family, at), Night(frozenset(sure), frozenset()))
         self.nights[job.family, at] = Night(known.sure & sure, known.maybe | origins)
+        if not job.is_deleted:
+            self._former_nights.discard((job.family, at))
 
     def night(self, run: Run) -> Night:
         return self.nights[run.job.family, run.slot]
@@ -364,9 +370,10 @@ class Model:
         if row.outcome == "succeeded":
             job.succeeded.add(run.slot)
             job.last_success[run.slot] = run
+            is_former = (job.family, run.slot) in self._former_nights
             for origin in night.maybe:
                 self.work[job.uid, origin].may_be_done = True
-                self.work[job.uid, origin].is_done |= origin in night.sure
+                self.work[job.uid, origin].is_done |= origin in night.sure and not is_former
             if run.repeats and not (run.request and run.request.alone):
                 for step in self.jobs.values():
                     step.may_repeat += Counter([run.slot] * (job.uid in step.after))
