@@ -24,14 +24,19 @@ def adopt_repairs(state: ClusterState) -> None:
             _is_retry(find_run(state, s.run_id)) for s in state.flow_steps[flow.id].values()
         ):
             origin = origin_of(state, flow.id, slot_ms=flow.slot_ms, created_ms=flow.created_ms)
-            is_forced = _had_succeeded(state, flow.job_uid, flow.slot_ms, flow.created_ms)
-            mark_as_repair(state, flow.id, Repair(is_forced, origin))
+            mark_as_repair(state, flow.id, Repair(origin=origin))
+            if _had_succeeded(state, flow.job_uid, flow.slot_ms, flow.created_ms):
+                steps = state.flow_steps[flow.id]
+                steps |= {key: replace(step, is_forced=True) for key, step in steps.items()}
     for run in runs:
         repair = state.repair_flows.get(run.flow)
         if repair is not None or backfill_of(run.id) or _is_retry(run):
-            repair = repair or Repair()
-            is_forced = repair.is_forced or _had_succeeded(state, run.job_uid, run.slot_ms, run.created_ms)
-            mark_as_repair(state, run.flow, Repair(is_forced, repair.origin))
+            repair, steps = repair or Repair(), state.flow_steps.get(run.flow, {})
+            is_forced = _had_succeeded(state, run.job_uid, run.slot_ms, run.created_ms)
+            mark_as_repair(state, run.flow, repair)
+            if (step := steps.get(run.job_key)) is not None:
+                is_forced |= step.is_forced
+                steps[run.job_key] = replace(step, is_forced=is_forced)
             marked = replace(run, is_repair=True, is_forced=is_forced, origin=repair.origin)
             done_by = "" if is_forced or is_under_way(run) else success_of(state, marked)
             state.runs[run.id] = replace(marked, done_by=done_by)

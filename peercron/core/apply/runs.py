@@ -249,7 +249,7 @@ def enqueue(
 
     `flow`: the flow to which the run belongs. If None, the run begins a new flow if its job needs one. `at_once`: see
     `begin_flow`. `repair`: the request for the run and its flow. A step of a flow that is a repair needs none.
-    `is_rerun`: the step's `require` asks for this run, whether or not its slot has succeeded.
+    `is_rerun`: `require` or a forced step before it asks for this run, whether or not its slot has succeeded.
     """
     live = state.live_runs.get(job.uid, ())
     run = Run(

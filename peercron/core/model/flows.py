@@ -12,6 +12,7 @@ from typing import Final
 
 from peercron.core.model.params import Params
 from peercron.core.model.runs import RunState
+from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
 
 #: Value of `Run.flow` for a run that a user started without its downstream jobs.
@@ -66,6 +67,9 @@ class Step:
     needless: bool = False
     #: The result that the run left for later steps: a JSON object. Empty: none.
     result: str = ""
+    #: A request has asked to repeat a success of this step or of one before it, so the steps after it are repeated too.
+    #: It holds only while the flow is live.
+    is_forced: bool = since(5, default=False)
 
 
 @as_struct

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.flows import ALONE
+from peercron.core.model.flows import ALONE, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Overlap
 from peercron.core.model.repairs import Repair, backfill_of
@@ -66,6 +66,11 @@ def done_by(reason: str) -> str:
     """If a run was skipped because its slot had succeeded, return the id of that success. Else return ""."""
     parts = parts_of(reason) if "done_by" in reason else []
     return parts[1] if parts[:1] == ["done_by"] else ""
+
+
+def passes_force_on(step: Step) -> bool:
+    """Return whether the steps after this ended one run even if their slot has succeeded."""
+    return step.is_forced and not done_by(step.reason)
 
 
 def result_of(state: ClusterState, job: Job, run_id: str) -> str:

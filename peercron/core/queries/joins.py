@@ -13,6 +13,7 @@ from peercron.core.model.joins import Night, UpstreamEnd
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
+from peercron.core.queries.admission import passes_force_on
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot
 from peercron.core.queries.packed_runs import is_silent, slot_ms_of, unpack_entry
@@ -87,7 +88,7 @@ def end_of_step(state: ClusterState, flow: Flow, steps: dict[str, Step], key: st
         beside=flow.beside,
         unscheduled=is_unscheduled(state, key, flow.id, flow.slot_ms, flow.created_ms),
         is_repair=flow.id in state.repair_flows,
-        is_forced=flow.id in state.repair_flows and state.repair_flows[flow.id].is_forced,
+        is_forced=passes_force_on(step),
     )
 
 

@@ -17,8 +17,8 @@ from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.runs import attempts_of, find_run
 from peercron.core.struct_rows import replace
 
-#: Returns the same as `astuple`, which is slow because it copies each value.
-_step_values = attrgetter(*(field.name for field in fields(Step)))
+#: Returns the values that an ended flow keeps of a step. `astuple` is slow, because it copies each value.
+_step_values = attrgetter(*(field.name for field in fields(Step) if field.name != "is_forced"))
 
 
 class KnownFlow(NamedTuple):

@@ -180,6 +180,50 @@ def test_only_force_and_the_retry_of_a_success_repeat_it():
         assert successes(cluster) == successes(cluster, "send") == [NIGHTS[0]] * times
 
 
+@pytest.mark.parametrize(("failing", "by_flow"), [("bill", False), ("send", False), ("send", True)])
+def test_a_retry_does_not_inherit_the_force_of_a_live_flow(failing, by_flow):
+    slow = step("slow", "bill", require=Require.ALL_DONE)
+    cluster = after_three_failures(step("send", "bill"), step("file", "send"), slow)
+    flow_id = failure(cluster, NIGHTS[0]).flow
+    finish(cluster)
+    cluster.must(RetryFlow(flow_id))
+    cluster.settle()
+    outcomes = {failing: AttemptState.FAILED, "slow": None}
+    cluster.outcome = lambda run: outcomes.get(name_of(run.job_key), AttemptState.SUCCEEDED)
+    cluster.must(RetryFlow(flow_id, BILL))
+    cluster.settle()
+    before = [successes(cluster, name) for name in (failing, "file")]
+    del outcomes[failing]
+    if by_flow:
+        cluster.must(RetryFlow(flow_id, "default/send"))
+    else:
+        cluster.must(RunJob(f"default/{failing}", again=cluster.state.flow_steps[flow_id][f"default/{failing}"].run_id))
+    cluster.settle()
+    assert [successes(cluster, name) for name in (failing, "file")] == before
+
+
+def test_a_retry_does_not_take_the_force_from_a_live_repetition():
+    cluster = after_three_failures(step("send", "bill"), step("file", "send"), overlap=Overlap.QUEUE_ALL)
+    failed = failure(cluster, NIGHTS[0])
+    finish(cluster)
+    success = cluster.must(RunJob(BILL, again=failed.run_id))
+    cluster.settle()
+    cluster.must(RunJob(BILL, again=success))
+    cluster.must(RunJob(BILL, again=failed.run_id))
+    cluster.settle()
+    assert [successes(cluster, name) for name in ("bill", "send", "file")] == [[NIGHTS[0]] * 2] * 3
+
+
+def test_the_retry_of_a_success_repeats_only_the_steps_after_it():
+    later = step("send", "bill"), step("tidy", "send", require=Require.ALL_DONE), step("file", "bill")
+    cluster = after_three_failures(*later, failing="send")
+    flow_id = failure(cluster, NIGHTS[0], "send").flow
+    cluster.must(RetryFlow(flow_id))
+    cluster.must(RetryFlow(flow_id, "default/file"))
+    finish(cluster)
+    assert [successes(cluster, name).count(NIGHTS[0]) for name in ("send", "tidy", "file")] == [1, 1, 2]
+
+
 def test_the_retry_of_a_failed_repetition_ends_its_problem():
     cluster = after_three_failures()
     finish(cluster)

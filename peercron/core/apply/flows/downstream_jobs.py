@@ -28,7 +28,7 @@ from peercron.core.model.joins import NIGHTS_LEVEL, UpstreamEnd
 from peercron.core.model.policies import Overlap, Require
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
-from peercron.core.queries.admission import done_by
+from peercron.core.queries.admission import done_by, passes_force_on
 from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.queries.jobs_of_flow import awaited, first_job, is_reachable, is_step, remaining_steps, steps_behind
 from peercron.core.queries.joins import end_of_step, is_join, is_unscheduled, job_of
@@ -178,8 +178,11 @@ def _apply_new_order(
                     receive_end(state, job, end_of_step(state, flow, steps, key), events)
 
 
-def start_step(state: ClusterState, flow: Flow, job: Job, events: Counter[str]) -> None:
-    """Run a step of a flow, or record why it is skipped. Does nothing while the step must wait for earlier steps."""
+def start_step(state: ClusterState, flow: Flow, job: Job, events: Counter[str], *, is_retry: bool = False) -> None:
+    """Run a step of a flow, or record why it is skipped. Does nothing while the step must wait for earlier steps.
+
+    `is_retry`: a request asks for the step, and not the end of a step before it. So it takes no force from these.
+    """
     steps, require = state.flow_steps[flow.id], job.definition.require
     (upstreams, outside), step = _upstream_steps(state, flow, job), steps.get(job.key)
     if outside:
@@ -192,21 +195,20 @@ def start_step(state: ClusterState, flow: Flow, job: Job, events: Counter[str]) 
         return
     events[job.uid] += 1
     run_id = ledger.run_id_of_event(job.uid, state.index, events[job.uid])
-    used = (
-        *(step.after if step is not None else ()),
-        *[end.run_id for end in new_ends(require, step, before).values()],
-    )
+    ends = [*new_ends(require, step, before).values()]
+    used = (*(step.after if step is not None else ()), *[end.run_id for end in ends])
+    # A step has no ends before it only if its first job was replaced; see `_upstream_steps`.
+    is_forced = not is_retry and any(passes_force_on(end) for end in ends or steps.values())
     # These steps run for each failure, or for each further success before them. That is no repetition of their slot.
-    is_rerun = require is Require.ANY_FAILED or (
-        step is not None and not all(done_by(end.reason) for end in new_ends(require, step, before).values())
-    )
-    begin_step(state, flow.id, job.key, Step(run_id, used, failed=decision.failed, needless=decision.needless))
+    is_rerun = require is Require.ANY_FAILED or (step is not None and not all(done_by(end.reason) for end in ends))
+    new = Step(run_id, used, failed=decision.failed, needless=decision.needless, is_forced=is_forced)
+    begin_step(state, flow.id, job.key, new)
     state.touch(job.uid)
     why_not = decision.why_not or _obstacle(state, flow, job)
     if why_not:
         ledger.record_slot(state, job.uid, run_id, flow.slot_ms, RunState.SKIPPED, why_not, flow=flow.id)
     elif flow.beside or flow.id in state.repair_flows:
-        enqueue(state, job, run_id, flow.slot_ms, params=flow.params, flow=flow.id, is_rerun=is_rerun)
+        enqueue(state, job, run_id, flow.slot_ms, params=flow.params, flow=flow.id, is_rerun=is_rerun or is_forced)
     else:
         admit(state, job, run_id, flow.slot_ms, params=flow.params, flow=flow.id, is_rerun=is_rerun)
 

@@ -252,7 +252,8 @@ def _update_night(
         flow_id = _reopen_skipped_flow(state, job, night.slot_ms) if before else ""
         flow_id = flow_id or begin_flow(state, job, run_id, night.slot_ms, ())
         if flow_id:
-            step = Step(run_id, failed=decision.failed, needless=decision.needless)
+            is_forced = repair is not None and repair.is_forced
+            step = Step(run_id, failed=decision.failed, needless=decision.needless, is_forced=is_forced)
             state.flow_steps.setdefault(flow_id, {})[job.key] = step
         if repair is not None:
             mark_as_repair(state, flow_id, repair)

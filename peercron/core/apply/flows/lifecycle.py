@@ -59,7 +59,7 @@ def adopt_live_runs(state: ClusterState, job: Job) -> None:
             state.touch(run.job_uid)
             add_run(state, state.runs[run_id])
             if run.is_repair:
-                mark_as_repair(state, flow_id, Repair(run.is_forced, run.origin))
+                mark_as_repair(state, flow_id, Repair(origin=run.origin))
 
 
 def add_run(state: ClusterState, run: Run) -> None:
@@ -70,7 +70,7 @@ def add_run(state: ClusterState, run: Run) -> None:
     state.flows[flow.id] = replace(flow, live=flow.live + 1)
     step = state.flow_steps.setdefault(flow.id, {}).get(run.job_key)
     if step is None or step.run_id != run.id:
-        begin_step(state, flow.id, run.job_key, Step(run.id))
+        begin_step(state, flow.id, run.job_key, Step(run.id, is_forced=run.is_forced))
 
 
 def begin_step(state: ClusterState, flow_id: str, job_key: str, step: Step) -> None:
@@ -78,6 +78,8 @@ def begin_step(state: ClusterState, flow_id: str, job_key: str, step: Step) -> N
     steps, flow = state.flow_steps[flow_id], state.flows[flow_id]
     if job_key in steps and (length := len(steps[job_key].result)):
         state.flows[flow_id] = replace(flow, results_length=flow.results_length - length)
+    if job_key in steps and steps[job_key].is_forced and not steps[job_key].ended_ms:
+        step = replace(step, is_forced=True)  # the forced run is still live, and will end as this step
     steps[job_key] = step
 
 
@@ -201,6 +203,6 @@ def order_flows(state: ClusterState, job: Job) -> None:
 
 
 def mark_as_repair(state: ClusterState, flow_id: str, repair: Repair) -> None:
-    """Let the further steps of a live flow be repairs. A forced flow stays so until it ends."""
-    if flow_id in state.flows and not state.repair_flows.get(flow_id, Repair()).is_forced:
-        state.repair_flows[flow_id] = repair
+    """Let the further steps of a live flow be repairs. They get their force from the steps before them."""
+    if flow_id in state.flows:
+        state.repair_flows[flow_id] = Repair(origin=repair.origin)

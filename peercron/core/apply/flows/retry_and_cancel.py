@@ -37,21 +37,29 @@ def retry_flow(state: ClusterState, command: RetryFlow) -> Verdict:
         return again
     flow = reopen_flow(state, command.flow_id)
     assert flow is not None, "`steps_of_retry` refuses an unknown flow"
+    repair = None
     if state.level >= REPAIRS_LEVEL:
         start = state.flow_steps[flow.id].get(command.start)
         origin = origin_of(state, flow.id, slot_ms=flow.slot_ms, created_ms=flow.created_ms)
-        mark_as_repair(state, flow.id, Repair(start is not None and start.state is RunState.SUCCEEDED, origin))
+        repair = Repair(start is not None and start.state is RunState.SUCCEEDED, origin)
+        mark_as_repair(state, flow.id, repair)
     forget_steps(state, flow, again)
     events = Counter[str]()
     for key in again:
         job = state.jobs[state.job_uids[key]]
         if key in (flow.job_key, command.start):
             run_id = ledger.run_id_of_request(job.uid, state.index)
-            cause = coded("cause_again", flow.id)
-            enqueue(state, job, run_id, flow.slot_ms, manual=True, params=flow.params, cause=cause, flow=flow.id)
+            enqueue(
+                *(state, job, run_id, flow.slot_ms),
+                manual=True,
+                params=flow.params,
+                cause=coded("cause_again", flow.id),
+                flow=flow.id,
+                repair=repair if key == command.start else None,
+            )
             state.touch(job.uid)
         elif key not in state.flow_steps[flow.id]:
-            start_step(state, flow, job, events)
+            start_step(state, flow, job, events, is_retry=True)
     if not state.flows[flow.id].live and not state.ended:
         close_flow(state, state.flows[flow.id])  # no step could start, because the jobs were edited
     return Done(state.index, len(again))
