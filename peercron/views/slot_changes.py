@@ -14,7 +14,7 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.reasons import code_of, words
 from peercron.core.schedule.calendars import end_of_day_ms, zone_of
-from peercron.core.schedule.dropped_slots import dropped_slot
+from peercron.core.schedule.dropped_slots import dropped_slot, is_rescheduled
 from peercron.core.schedule.edits import EDITS_LEVEL, Calendars, with_trigger
 from peercron.core.schedule.job_slots import Slot, slots_of
 from peercron.core.schedule.moved_slots import CANNOT_MOVE, moved_to
@@ -80,7 +80,10 @@ def _notes_on_trigger(before: _Version, after: _Version, now_ms: int) -> Iterato
         at, planned = _local(after.job, lost.slot_ms), _local(after.job, lost.planned_ms)
         why = f"it had moved to {planned}, which is no longer a slot"
         why = why if lost.is_origin else f"it has passed, and {planned} is no longer a slot"
-        yield SlotNote(f"the slot of {at} will be missed: {why}; `peercron report` then names its repair", True)
+        if is_rescheduled(before.job.definition.trigger, after.job.definition.trigger):
+            yield SlotNote(f"the slot of {at} will be skipped: {why}")
+        else:
+            yield SlotNote(f"the slot of {at} will be missed: {why}; `peercron report` then names its repair", True)
 
 
 def _notes_on_days(before: _Version, after: _Version, now_ms: int) -> Iterator[SlotNote]:

@@ -25,6 +25,7 @@ from peercron.core.queries.misfire_and_overlap import Gap, misses, window_ms
 from peercron.core.queries.pauses import paused_until_ms
 from peercron.core.queries.runs import entries_of, find_entry
 from peercron.core.reasons import code_of, coded
+from peercron.core.schedule.dropped_slots import is_rescheduled
 from peercron.core.schedule.edits import EDITS_LEVEL
 from peercron.core.schedule.moved_slots import CANNOT_MOVE
 from peercron.core.struct_rows import replace as replace_row
@@ -95,6 +96,9 @@ def _record_dropped_slot(state: ClusterState, job: Job, command: Fire) -> None:
     if job.paused or state.paused:
         _record(state, job, slot_ms, RunState.SKIPPED, ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED)
         return
+    if command.backlog is not None and is_rescheduled(command.backlog.trigger, job.definition.trigger):
+        _record(state, job, slot_ms, RunState.SKIPPED, coded("due_at_edit"))
+        return
     _record(state, job, slot_ms, RunState.MISSED, coded("due_at_edit"))
     if command.last_origin_ms:
         state.cursors[job.uid] = replace_row(cursor, last_slot_ms=slot_ms, last_origin_ms=slot_ms)
@@ -121,11 +125,12 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
     if is_leaderless(job.definition):  # the backlog is from before an edit, and only the nodes can start runs now
         missed = (coded("due_at_edit"),) * len(due)
     for slot_ms in command.slots:
-        if slot_ms <= pause_ends_ms:
+        is_lost = state.level >= EDITS_LEVEL and code_of(out.get(slot_ms, "")) == CANNOT_MOVE
+        is_excluded = state.level >= EDITS_LEVEL and slot_ms in out and not is_lost  # it needs no repair after a pause
+        if slot_ms <= pause_ends_ms and not is_excluded:
             paused = ledger.PAUSED if slot_ms <= own_ends_ms else ledger.CLUSTER_PAUSED
             _record(state, job, slot_ms, RunState.SKIPPED, paused)
         elif slot_ms in out:
-            is_lost = state.level >= EDITS_LEVEL and code_of(out[slot_ms]) == CANNOT_MOVE
             _record(state, job, slot_ms, RunState.MISSED if is_lost else RunState.SKIPPED, out[slot_ms])
     for slot_ms, why in zip(due, missed, strict=True):
         if why:

@@ -27,17 +27,19 @@ from peercron.core.model.policies import Mode, Move
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, Trigger, dates_of, timezone_of
 from peercron.core.portable_text import PORTABLE_LEVEL, quoted
 from peercron.core.reasons import coded
-from peercron.core.schedule.moves import Moves, step_of, target_day
-from peercron.core.schedule.pins import NO_PINS, PINS_KEPT, Pins, pins_of
+from peercron.core.schedule.moves import DAY_MS, Moves, step_of
+from peercron.core.schedule.pins import ALL_DAY, NO_PINS, PINS_KEPT, Pins, Times, pins_of
 from peercron.core.schedule.slots import (
     Moved,
     Schedule,
     ScheduleError,
     depends_on_uid,
+    known_zone,
     next_slot,
     slots_between,
     without_dates,
 )
+from peercron.core.schedule.zoned_instants import wall_at
 from peercron.core.schedule.zones import zone_named
 
 WEEKDAYS = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
@@ -51,7 +53,7 @@ SEARCHES_KEPT = 4_096
 DAYS_SEARCHED_MAX = 5 * 366
 #: The search for the next slot on an included day ends after this many slots on other days.
 SLOTS_SEARCHED_MAX = 400
-#: Two triggers share a slot on a day if they share one of its first slots.
+#: If a trigger has so many slots on a day, another one shares either all of them or none, judged by these first ones.
 ORIGINS_COMPARED = 24
 #: The search stays clear of the year 10000, which has no dates.
 _LAST_SEARCHED_DAY = date(9999, 12, 1)
@@ -172,46 +174,35 @@ def _pins(former: tuple[FormerCalendars, ...], moves: Moves, trigger: Trigger, u
     zone = zone_named(timezone_of(trigger))
     if zone is None:
         return NO_PINS
-    triggers = _Triggers(former, trigger, uid)
-    pins = pins_of(former, moves, zone, dates_of(trigger), triggers.had_origin)
-    targets = {day: [target_day(moves, day), *[pin.target for pin in each]] for day, each in pins.by_origin.items()}
-    new_days = {day for day, days in targets.items() if triggers.is_new_and_past(day, max(days))}
-
-    def had_origin(row: FormerCalendars, day: int) -> bool:
-        return triggers.had_origin(row, day) and (day not in new_days or triggers.is_present(row))
-
-    return pins_of(former, moves, zone, dates_of(trigger), had_origin) if new_days else pins
+    return pins_of(former, moves, zone, dates_of(trigger), _Triggers(trigger, uid).shared_times)
 
 
 class _Triggers:
-    """The present trigger of a job and its former ones. Days are those of the present one."""
+    """Compares the former triggers of a job with its present one. Days are those of the present one."""
 
-    def __init__(self, former: tuple[FormerCalendars, ...], trigger: Trigger, uid: str) -> None:
+    def __init__(self, trigger: Trigger, uid: str) -> None:
         self._present, self._uid = without_dates(trigger), uid
-        #: The other triggers, each with the time of its last edit.
-        self._others = {self._of(row): row.edited_ms for row in former if not self.is_present(row)}
-        self._had_origin: dict[tuple[Trigger | None, int], bool] = {}
+        self._times: dict[tuple[Trigger | None, int], Times] = {}
 
-    def is_present(self, row: FormerCalendars) -> bool:
-        return self._of(row) == self._present
+    def shared_times(self, row: FormerCalendars, day: int) -> Times:
+        """Return at which times of a day the trigger before an edit had the origins of the present one.
 
-    def had_origin(self, row: FormerCalendars, day: int) -> bool:
-        """Return whether the trigger before an edit had a slot on a day, before any move."""
-        if (key := (row.trigger, day)) not in self._had_origin:  # most rows have the same trigger
-            origins = self._origins(self._of(row), day, 1)
-            self._had_origin[key] = origins is None or bool(origins)
-        return self._had_origin[key]
+        A slot at another time of that day is another slot. Its turn says nothing about the present ones.
+        """
+        if (key := (row.trigger, day)) not in self._times:  # most rows have the same trigger
+            self._times[key] = self._shared_times(without_dates(row.trigger or self._present), day)
+        return self._times[key]
 
-    def is_new_and_past(self, day: int, last_target: int) -> bool:
-        """Return whether no other trigger had the slots of a day, and these were past when that trigger ended."""
-        edited_ms = max(self._others.values(), default=None)
-        if edited_ms is None or last_target >= day_of(self._present, edited_ms).toordinal() - EPOCH_DAY:
-            return False
-        own, others = self._origins(self._present, day), [self._origins(each, day) for each in self._others]
-        return not any(own is None or each is None or own & each for each in others)
-
-    def _of(self, row: FormerCalendars) -> Trigger:
-        return without_dates(row.trigger or self._present)
+    def _shared_times(self, former: Trigger, day: int) -> Times:
+        if former == self._present:
+            return () if self._origins(former, day, 1) == set() else ALL_DAY
+        own, other = self._origins(self._present, day), self._origins(former, day)
+        if own is None or other is None:
+            return ALL_DAY
+        if own <= other or ORIGINS_COMPARED in (len(own), len(other)):
+            return ALL_DAY if own & other else ()
+        times = sorted([wall_at(known_zone(self._present), at_ms) % DAY_MS for at_ms in own & other])
+        return tuple([range(time_ms, time_ms + 1) for time_ms in times])
 
     def _origins(self, trigger: Trigger, day: int, limit: int = ORIGINS_COMPARED) -> set[int] | None:
         """Return the first slots of a day. None: this node cannot read the trigger, but a leader may have."""

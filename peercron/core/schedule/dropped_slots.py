@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from peercron.core.model.jobs import Cursor, Job
-from peercron.core.model.triggers import AtTrigger
+from peercron.core.model.triggers import AtTrigger, Trigger
 from peercron.core.schedule.calendars import Rules, end_of_day_ms, next_included_slot, schedule_of
 from peercron.core.schedule.job_slots import latest_slots_of
 from peercron.core.schedule.moved_slots import origins_of
@@ -29,6 +29,11 @@ class Dropped(NamedTuple):
     is_origin: bool
 
 
+def is_rescheduled(before: Trigger, after: Trigger) -> bool:
+    """Return whether a single run only gets another time. Its dropped slot is skipped, and needs no repair."""
+    return isinstance(before, AtTrigger) and isinstance(after, AtTrigger)
+
+
 def dropped_slot(
     before: Job, after: Job, cursor: Cursor, calendars: Mapping[str, Rules], *, after_ms: int, edited_ms: int
 ) -> Dropped | None:
@@ -39,8 +44,9 @@ def dropped_slot(
         return None
     next_ms = next_included_slot(after, calendars, edited_ms)
     origin_ms = origins_of(before, calendars, planned_ms)[-1]
-    if isinstance(after.definition.trigger, AtTrigger) and (isinstance(trigger, AtTrigger) or origin_ms > edited_ms):
-        return None  # a new `at` takes the place of the old one, or of a slot that is not yet due
+    new_trigger = after.definition.trigger
+    if isinstance(new_trigger, AtTrigger) and (origin_ms > edited_ms or origin_ms == new_trigger.at_ms):
+        return None  # a new `at` takes the place of a slot that is not yet due, or it is the same slot
     if origin_ms <= edited_ms:
         is_replaced = next_ms is not None and next_ms <= end_of_day_ms(trigger, planned_ms)
         return None if is_replaced or origin_ms < before.created_ms else Dropped(origin_ms, planned_ms, is_origin=True)

@@ -31,6 +31,10 @@ from peercron.core.schedule.zoned_instants import wall_reached
 #: Maximum number of jobs whose pins are cached, and of cached steps towards them.
 PINS_KEPT: Final = 4_096
 
+#: Times of a day, in order.
+Times = tuple[range, ...]
+ALL_DAY: Final[Times] = (range(DAY_MS),)
+
 
 class Pin(NamedTuple):
     """The slots of the day `origin` between two times of day, both included, and the day on which they are."""
@@ -74,11 +78,11 @@ def pins_of(
     moves: Moves,
     zone: ZoneInfo,
     dates: tuple[int, int],
-    had_slot: Callable[[FormerCalendars, int], bool],
+    times_of: Callable[[FormerCalendars, int], Times],
 ) -> Pins:
     """Return the pins of a job. `moves` and `dates` are those of its present definition.
 
-    `had_slot` says whether the job had an origin on a day until an edit.
+    `times_of` says at which times of a day the job had its present origins until an edit.
     """
     edits = [_edit(each, zone) for each in former]
     differing = set[int]()
@@ -89,7 +93,8 @@ def pins_of(
     pins = []
     for day in sorted(differing):
         found = list[Pin]()
-        known = [edit for row, edit in zip(former, edits, strict=True) if day in edit.days and had_slot(row, day)]
+        rows = [(edit, row) for row, edit in zip(former, edits, strict=True) if day in edit.days]
+        known = [(edit, times) for edit, row in rows for times in times_of(row, day)]
         while known and (not found or found[-1].last_ms < DAY_MS - 1):
             found.append(_Origins(day, found[-1].last_ms + 1 if found else 0, walls).follow(known, moves))
         if any(pin.target != target_day(moves, day) for pin in found):
@@ -126,10 +131,14 @@ class _Origins:
     def __init__(self, day: int, first_ms: int, dates: tuple[int | None, int | None]) -> None:
         self._day, self._first_ms, self._last_ms, self._dates = day, first_ms, DAY_MS - 1, dates
 
-    def follow(self, edits: Sequence[_Edit], present: Moves) -> Pin:
-        """Return where these times are after all edits."""
-        at, had_turn, is_held = target_day(edits[0].before, self._day), False, False
-        for edit, (before, after) in zip(edits, pairwise([*[each.before for each in edits], present]), strict=True):
+    def follow(self, known: Sequence[tuple[_Edit, range]], present: Moves) -> Pin:
+        """Return where these times are after all edits. `known`: each edit with times that it concerns."""
+        bounds = [end for _, times in known for end in (times.start, times.stop) if end > self._first_ms]
+        self._last_ms = min(bounds, default=DAY_MS) - 1
+        edits = [edit for edit, times in known if self._first_ms in times]
+        moves = [*[each.before for each in edits], present]
+        at, had_turn, is_held = target_day(moves[0], self._day), False, False
+        for edit, (before, after) in zip(edits, pairwise(moves), strict=True):
             new = target_day(after, self._day)
             if not self._is_through(at, edit.cursor):
                 is_held = new != at and self._is_lost(new, edit, after) and (self._has_date(at) or self._has_date(new))
