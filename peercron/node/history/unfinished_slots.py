@@ -65,6 +65,10 @@ def unfinished_slots(
         due = "SELECT 1 FROM runs WHERE job = ? AND slot_ms = ? AND (NOT manual OR name LIKE '%-%')"
         return connection.execute(due, (ids().get(uid), slot_ms)).fetchone() is None
 
+    def has_failed(job: int, slot_ms: int) -> bool:
+        tried = "SELECT 1 FROM runs WHERE job = ? AND slot_ms = ? AND outcome NOT IN (?, ?)"
+        return connection.execute(tried, (job, slot_ms, _SKIPPED, _CANCELLED)).fetchone() is not None
+
     groups, failed = dict[tuple[int, Cause], tuple[int, int, bool]](), set[str]()
     rows = connection.execute(_ROWS, (since_ms, until_ms, json.dumps(keys)))
     for job, key, uid, slot_ms, name, outcome, reason, flow in rows:
@@ -74,6 +78,8 @@ def unfinished_slots(
         elif (cause := cause_of(reason)) is not Cause.NOT_DUE:
             last_ms, count, all_by_hand = groups.get((job, cause), (slot_ms, 0, True))
             groups[job, cause] = max(last_ms, slot_ms), count + 1, all_by_hand and by_hand
+            if cause is Cause.STOPPED and not by_hand and key not in failed and has_failed(job, slot_ms):
+                failed.add(key)  # a user has stopped the repair, so the failure stands
     skipped = []
     for job, cause in sorted(groups, key=lambda group: (group[1].value, groups[group]), reverse=True)[:limit]:
         last_ms, count, by_hand = groups[job, cause]

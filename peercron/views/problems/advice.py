@@ -10,10 +10,12 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import LIVE_RUN_STATES
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
+from peercron.core.queries.packed_runs import slot_ms_of, unpack_entry
 from peercron.core.queries.revisions import find_revision
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.queries.slot_outcomes import live_slots
 from peercron.core.queries.streaks import problem_of
+from peercron.views.error_lines import FAILURES
 from peercron.views.job_nodes import lacks_node
 from peercron.views.json_rows import instant
 from peercron.views.problems.open_slots import recent_slots
@@ -109,7 +111,14 @@ def _advice_for_slots(state: ClusterState, job: Job, problem: Problem, since_ms:
     if entry is None and slot_ms is not None and (repair := _repair_beyond_ledger(state, job, problem, slot_ms)):
         return Advice(repair, problem.times)
     # A repeated run of a slot that had succeeded has failed, or the ledger has forgotten the slot.
-    return Advice(repair_of_run(state, job, problem.run_id) if problem.is_open else None)
+    return Advice(repair_of_run(state, job, _run_of_newest_slot(state, job, problem)) if problem.is_open else None)
+
+
+def _run_of_newest_slot(state: ClusterState, job: Job, problem: Problem) -> str:
+    """Return the run whose retry can end the problem. An alert names its last failure, but ends with this slot."""
+    slot_ms = problem.alert.slot_ms if problem.alert is not None and problem.kind == ProblemKind.FAILED else 0
+    entries = [unpack_entry(job.uid, each) for each in state.ledger.get(job.uid, ()) if slot_ms_of(each) == slot_ms]
+    return next((each.run_id for each in reversed(entries) if each.outcome in FAILURES), problem.run_id)
 
 
 def _repair_beyond_ledger(state: ClusterState, job: Job, problem: Problem, slot_ms: int) -> Repair | None:
