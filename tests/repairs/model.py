@@ -275,6 +275,7 @@ class Model:
             self.seen["slots share a run"] += len(origins) > 1
         works = {origin: self.work[job.uid, origin] for origin in origins}
         sure = {o for o, work in works.items() if (work.turn or work.postponed or present) == at or len(works) == 1}
+        sure = sure or {o for o, work in works.items() if work.turn is None}  # it stands for no other slot
         for origin in sure:
             works[origin].turn = works[origin].turn or at
         known = self.nights.get((job.family, at), Night(frozenset(sure), frozenset()))
@@ -286,7 +287,7 @@ class Model:
         return self.nights[run.job.family, run.slot]
 
     def is_done(self, job: Job, at: int) -> bool:
-        origins = self.nights[job.family, at].maybe
+        origins = () if (job.family, at) in self._former_nights else self.nights[job.family, at].maybe
         return at in job.succeeded or (bool(origins) and all(self.work[job.uid, o].is_done for o in origins))
 
     def may_be_done(self, job: Job, at: int) -> bool:
