@@ -122,11 +122,19 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
         results.add(key, step)
         _note_old_success(results, state, key, step.reason)
     for key in after:
-        if key in steps and steps[key].state in LIVE_RUN_STATES:
+        if _is_repeated(state, run, steps, key):
             _add_last_success(results, state, key, run)
         if key not in steps and key not in results.found and _leaves_results(state, key):
             results.missing.append(f"{results.name(key)} has not run in the flow of this run")
     return results
+
+
+def _is_repeated(state: ClusterState, run: Run, steps: dict[str, Step], key: str) -> bool:
+    """Return whether a retry has taken the place of the outcome of the step `key` after which this run was created."""
+    if key not in steps:
+        return run.flow in state.repair_flows
+    is_replaced = run.flow in state.repair_flows and run.job_key in steps and steps[run.job_key].run_id != run.id
+    return steps[key].state in LIVE_RUN_STATES or (is_replaced and steps[key].state is not RunState.SUCCEEDED)
 
 
 def _add_last_success(results: EarlierResults, state: ClusterState, key: str, run: Run) -> None:
