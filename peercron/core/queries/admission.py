@@ -76,7 +76,7 @@ def passes_force_on(step: Step) -> bool:
 def result_of(state: ClusterState, job: Job, run_id: str) -> str:
     """Return the result that a successful run has left. Empty: none, or neither the run nor its flow is kept."""
     known = find_flow(state, flow_of_slot(state, job, run_id))
-    if known is not None and job.key in known.steps:
+    if known is not None and job.key in known.steps and known.steps[job.key].ended_ms:  # else it is ending just now
         return known.steps[job.key].result
     run = find_run(state, run_id)
     attempt = run.final_attempt if run is not None else None
@@ -197,7 +197,8 @@ def next_run(state: ClusterState, job_uid: str) -> str:
 def unblocked_runs(state: ClusterState, job: Job) -> list[Run]:
     """Return the job's live runs that wait neither for flows nor for the end of a pause.
 
-    While the flow of a slot waits, the repairs behind it wait too, although their `at_once` may allow more flows.
+    While the flow of a slot waits, the repairs wait too, although their `at_once` may allow more flows. Only those go
+    on whose flow stays before the slot anyway.
     """
     live = live_runs(state, job.uid)
     free = [run for run in live if not waits_for_flow(state, run) and not waits_for_resume(state, job, run)]
@@ -205,8 +206,23 @@ def unblocked_runs(state: ClusterState, job: Job) -> list[Run]:
     if waiting is None:
         return free
     flows = state.live_flows[job.uid]
-    behind = frozenset(flows[flows.index(waiting.id) :])
-    return [run for run in free if not run.is_repair or run.flow not in behind or is_under_way(run)]
+    before = {run.flow for run in free if run.is_repair}.intersection(flows[: flows.index(waiting.id)])
+    ahead = {flow_id for flow_id in before if _stays_ahead(state, job, flow_id)}
+    return [run for run in free if not run.is_repair or run.flow in ahead or is_under_way(run)]
+
+
+def _stays_ahead(state: ClusterState, job: Job, flow_id: str) -> bool:
+    """Return whether the flow cannot give way, or has a live run that is no repair."""
+    runs = (state.runs.get(step.run_id) for step in state.flow_steps.get(flow_id, {}).values())
+    return not can_give_way(state, job, flow_id) or any(run is not None and not run.is_repair for run in runs)
+
+
+def can_give_way(state: ClusterState, job: Job, flow_id: str) -> bool:
+    """Return whether a live flow of the job can lose its place to another flow.
+
+    Flows that run side by side keep their places, or a job that always has a live flow would never get its repair.
+    """
+    return job.definition.flow.overlap not in (None, Overlap.ALLOW) or state.flows[flow_id].beside > 0
 
 
 def runs_in_turn(state: ClusterState, job: Job) -> list[str]:

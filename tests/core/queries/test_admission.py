@@ -89,6 +89,44 @@ def test_a_slot_goes_before_the_waiting_retry_of_a_flow():
     assert successes(cluster) == [NIGHTS[0], TONIGHT, NIGHTS[1]]
 
 
+@pytest.mark.parametrize(("alone", "times"), [(True, 1), (False, 1), (False, 2)])
+def test_a_slot_that_waits_for_a_flow_goes_before_a_later_retry_of_its_first_step(alone, times):
+    cluster = after_three_failures(step("send", "bill"), overlap=Overlap.QUEUE_ALL, flow=FlowPolicy(Overlap.FORBID))
+    cluster.outcome = lambda run: AttemptState.SUCCEEDED if run.job_key == BILL else None
+    cluster.must(Backfill(BILL, NIGHTS[:1]))
+    cluster.run_until(TONIGHT + HOUR)
+    success = cluster.rows("bill")[-1].run_id
+    for _ in range(times):
+        cluster.must(RunJob(BILL, again=success, alone=alone))
+    finish(cluster)
+    assert successes(cluster) == [NIGHTS[0], TONIGHT, *[NIGHTS[0]] * times]
+
+
+def test_a_step_gets_the_result_of_a_success_that_overtakes_its_flow():
+    cluster = after_three_failures(step("send", "bill"), overlap=Overlap.ALLOW)
+    cluster.must(Backfill(BILL, NIGHTS[:1]))
+    cluster.must(RetryFlow(failure(cluster, NIGHTS[0]).flow))
+    cluster.outcome = lambda run: AttemptState.SUCCEEDED if run.job_key == BILL else None
+    cluster.settle()
+    cluster.fail("send", NIGHTS[0])
+    cluster.settle()
+    finish(cluster)
+    assert cluster.runs("send") == [(NIGHTS[0], {"bill": NIGHTS[0]})] * 2
+
+
+@pytest.mark.parametrize("repetition", [None, AttemptState.FAILED])
+def test_a_live_step_keeps_its_results_while_its_flow_is_repeated_from_the_start(repetition):
+    cluster = after_three_failures(step("check", "bill"), step("send", "check"))
+    cluster.outcome = lambda run: None if run.job_key == "default/send" else AttemptState.SUCCEEDED
+    cluster.run_until(TONIGHT + HOUR)
+    cluster.must(RunJob(BILL, again=cluster.rows("bill")[-1].run_id))
+    cluster.outcome = lambda run: repetition if run.job_key == BILL else None
+    cluster.settle()
+    cluster.outcome = lambda run: None if run.job_key == BILL else AttemptState.SUCCEEDED
+    cluster.settle()
+    assert cluster.runs("send") == [(TONIGHT, {"check": TONIGHT})]
+
+
 def test_a_step_of_tonight_waits_for_that_of_a_retry():
     cluster = after_three_failures(step("send", "bill"), failing="send")
     cluster.outcome = lambda run: AttemptState.SUCCEEDED if run.job_key == BILL else None

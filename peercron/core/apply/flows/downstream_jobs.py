@@ -33,6 +33,7 @@ from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.queries.jobs_of_flow import awaited, first_job, is_reachable, is_step, remaining_steps, steps_behind
 from peercron.core.queries.joins import end_of_step, is_join, is_unscheduled, job_of
 from peercron.core.queries.next_flow_steps import decide, new_ends, origin
+from peercron.core.queries.runs import live_runs
 from peercron.core.reasons import coded, coded_again
 
 
@@ -76,12 +77,21 @@ def notify_followers(state: ClusterState) -> None:
 
 
 def _close_flows(state: ClusterState, touched: dict[str, None]) -> None:
-    """Close the flows in `touched` that have no live run, and begin the flows that waited for this."""
-    over = [state.flows[flow_id] for flow_id in touched if flow_id in state.flows and not state.flows[flow_id].live]
+    """Close the flows in `touched` that have no live run, and begin the flows that waited for this.
+
+    They also begin if a flow has nothing left but a waiting retry of its first step.
+    """
+    flows = [state.flows[flow_id] for flow_id in touched if flow_id in state.flows]
     touched.clear()
-    for flow in over:
-        close_flow(state, flow)
-        begin_waiting_flows(state, flow.job_uid)
+    for flow in flows:
+        if not flow.live:
+            close_flow(state, flow)
+        if not flow.live or _repeats_first_step(state, flow):
+            begin_waiting_flows(state, flow.job_uid)
+
+
+def _repeats_first_step(state: ClusterState, flow: Flow) -> bool:
+    return any(run.flow == flow.id and run.is_repair for run in live_runs(state, flow.job_uid))
 
 
 def _pass_on(state: ClusterState, end: End, events: Counter[str]) -> None:

@@ -17,11 +17,11 @@ from peercron.core.model.params import Params
 from peercron.core.model.policies import SIDE_BY_SIDE, Overlap
 from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.admission import is_under_way, waits_for_resume
+from peercron.core.queries.admission import can_give_way, is_under_way, waits_for_resume
 from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.joins import is_join
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot, has_flow, is_packed_flow, pack_flow
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs import find_run, live_runs
 from peercron.core.reasons import stored
 from peercron.core.struct_rows import replace
 
@@ -186,17 +186,21 @@ def _drop_live(state: ClusterState, flow: Flow) -> None:
 def order_flows(state: ClusterState, job: Job) -> None:
     """Sort the job's live flows: those that have begun, then those of slots, then repairs, then paused backfills.
 
-    Flows that run side by side keep their places, or a job that always has a live flow would never get its repair.
+    A flow whose only live runs are waiting retries of its first step counts as not begun.
     """
+    waiting: dict[str, list[Run]] = {}
+    for run in live_runs(state, job.uid):
+        if not is_under_way(run):
+            waiting.setdefault(run.flow, []).append(run)
 
     def rank(flow_id: str) -> int:
-        first = state.flow_steps.get(flow_id, {}).get(job.key)  # a retry may have replaced the flow's first run
-        run = state.runs.get(first.run_id) if first is not None and state.flows[flow_id].live == 1 else None
-        return 0 if run is None or is_under_way(run) else 1 + run.is_repair + waits_for_resume(state, job, run)
+        runs = waiting.get(flow_id, [])
+        if not runs or len(runs) < state.flows[flow_id].live:
+            return 0
+        return min(1 + run.is_repair + waits_for_resume(state, job, run) for run in runs)
 
     live = state.live_flows.get(job.uid, ())
-    is_exclusive = job.definition.flow.overlap not in (None, Overlap.ALLOW)
-    moving = {flow_id: rank(flow_id) for flow_id in live if is_exclusive or state.flows[flow_id].beside}
+    moving = {flow_id: rank(flow_id) for flow_id in live if can_give_way(state, job, flow_id)}
     if moving:
         in_order = iter(sorted(moving, key=moving.__getitem__))
         state.live_flows[job.uid] = tuple([next(in_order) if flow_id in moving else flow_id for flow_id in live])
