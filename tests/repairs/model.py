@@ -153,7 +153,7 @@ class Model:
         #: The story so far, and how often each situation has occurred.
         self.log: list[str] = []
         self.seen: Counter[str] = Counter()
-        #: (kind, uid) of each open problem -> how many runs had ended when it opened.
+        #: (kind, uid) of each open problem -> how many of the ended runs are too early to end it.
         self._problems: dict[tuple[str, str], int] = {}
 
     def note(self, line: str) -> None:
@@ -320,7 +320,10 @@ class Model:
             self.seen["a success is repeated on request"] += 1
         run.repeats = run.repeats or run.slot in job.may_repeat
         job.may_repeat -= Counter([run.slot] * self.is_done(job, run.slot))
-        if run.is_repair and job.table.get("overlap") != "allow":
+        # Rule 4 is for slots that only repairs hold up. This retry is part of a flow that is itself no repair.
+        flow = [each for each in self.live.values() if each.job.family == job.family and each.slot == run.slot]
+        joins_flow = not job.after and any(each.job.after and not each.is_repair for each in flow)
+        if run.is_repair and job.table.get("overlap") != "allow" and (run.request.alone or not joins_flow):
             waiting = [each for each in self.runs_of(job) if each.request is None and not each.has_begun]
             self.check(
                 not waiting, "a scheduled slot goes before the repairs", f"{run} is before {[*map(str, waiting)]}"
@@ -411,8 +414,8 @@ class Model:
 
     def _check_problems(self, state, ended: list[Run]) -> None:
         problems = [problem for problem in state.problems.values() if problem.kind in UNDONE]
-        now_open = {(str(problem.kind), state.job_uids[problem.subject]) for problem in problems}
-        for kind, uid in self._problems.keys() - now_open:
+        now_open = {(str(problem.kind), state.job_uids[problem.subject]): problem.run_id for problem in problems}
+        for kind, uid in self._problems.keys() - now_open.keys():
             job = self.jobs[uid]
             if kind in ("flow", "unfinished"):  # these end with their flow, which can be long after the success
                 runs = [run for run in self.ended[self._problems[kind, uid] :] if run.job.family == job.family]
@@ -425,7 +428,18 @@ class Model:
                 "no problem ends without a success, a pause or a deletion",
                 f"{kind} of {self.jobs[uid].name}",
             )
-        self._problems = {key: self._problems.get(key, len(self.ended)) for key in now_open}
+        known = self._problems
+        self._problems = {key: known[key] if key in known else self._opened_at(run) for key, run in now_open.items()}
+
+    def _opened_at(self, run_id: str) -> int:
+        """A flow's problem opens with its end. The step may have succeeded between its failure and that end."""
+        failed = None
+        for number, run in enumerate(self.ended):
+            if run.id == run_id:
+                failed = run
+            elif failed is not None and run.job is failed.job and run.outcome == "succeeded":
+                return number
+        return len(self.ended)
 
     # At the end, when nothing fails any more.
 
