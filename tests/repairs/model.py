@@ -185,6 +185,8 @@ class Model:
             if keeps_trigger and origin in job.bygone:
                 continue
             new, work = job.slots.get(origin), self.work[job.uid, origin]
+            if keeps_trigger and new is not None and min(new.at, work.postponed) > self.now:
+                work.postponed = new.at  # before it came, an edit has given it a coming instant again
             # A new trigger replaces the coming slots of the old one. A calendar only moves or excludes them.
             was_due = slot.runs or (new is not None and new.runs and new.at > job.trigger_since)
             if (
