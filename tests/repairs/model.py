@@ -465,7 +465,7 @@ class Model:
         found = set()
         for job in self.jobs.values():
             runs = [run for run in self.ended if run.job is job and run.has_begun and "shards" in job.table]
-            if any(not self.may_be_done(job, run.slot) for run in runs[:-RUNS_KEPT]):
+            if any(not self.is_done(job, run.slot) for run in runs[:-RUNS_KEPT]):
                 found.add(job.family)
         return found
 
