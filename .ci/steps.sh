@@ -35,8 +35,9 @@ unset PYTHONDONTWRITEBYTECODE
 export PYTHONPYCACHEPREFIX=$scratch/pycache HYPOTHESIS_STORAGE_DIRECTORY=$scratch/hypothesis
 export MYPY_CACHE_DIR=$scratch/mypy RUFF_CACHE_DIR=$scratch/ruff
 
+# shellcheck disable=SC2120 # only .ci/release has an argument
 install_programs() {
-  .ci/install-programs "$scratch/programs"
+  .ci/install-programs "$scratch/programs" "$@"
   export PATH=$scratch/programs/bin:$PATH
 }
 

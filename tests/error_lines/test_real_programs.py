@@ -12,7 +12,7 @@ from tests.system import postgres
 
 #: Debian has these anyway, or `.ci/install-programs` installs them.
 INSTALLED = {"curl", "git", "jq", "node", "npm", "perl", "pg_dump", "psql", "python3", "tar"}
-#: Debian's packages make, gcc, rsync, default-jdk-headless, golang-go and rustc have these.
+#: `.ci/install-programs PREFIX --exhaustive` installs these.
 OTHERS = ("make", "cc", "rsync", "java", "go", "rustc")
 
 
