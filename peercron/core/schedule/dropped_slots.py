@@ -2,7 +2,7 @@
 
 A new trigger counts from the edit on, and the later slots of the old one are gone. That costs work in two cases:
 
-- The old trigger's next slot was already due, but a calendar had moved it to a later day.
+- A slot of the old trigger was already due, but a calendar had moved it to a later day.
 - A job that runs daily or less often gets an earlier time, and the edit comes between the new time and the old one.
 """
 
@@ -13,11 +13,11 @@ from typing import NamedTuple
 
 from peercron.core.model.jobs import Cursor, Job
 from peercron.core.model.triggers import AtTrigger, Trigger
-from peercron.core.schedule.calendars import Rules, end_of_day_ms, next_included_slot, schedule_of
+from peercron.core.schedule.calendars import ORIGINS_COMPARED, Rules, end_of_day_ms, next_included_slot, schedule_of
 from peercron.core.schedule.job_slots import latest_slots_of
 from peercron.core.schedule.moved_slots import origins_of
 from peercron.core.schedule.moves import DAY_MS
-from peercron.core.schedule.slots import latest_slots, mean_period_ms, next_slot, without_dates
+from peercron.core.schedule.slots import latest_slots, mean_period_ms, next_slot, slots_between, without_dates
 
 
 class Dropped(NamedTuple):
@@ -34,6 +34,14 @@ def is_rescheduled(before: Trigger, after: Trigger) -> bool:
     return isinstance(before, AtTrigger) and isinstance(after, AtTrigger)
 
 
+def _waiting_slot(job: Job, calendars: Mapping[str, Rules], next_ms: int, edited_ms: int) -> tuple[int, int]:
+    """Return a slot of the next slot's day that was due before its move, or else the next slot, with its origin."""
+    end_ms = end_of_day_ms(job.definition.trigger, next_ms)
+    later = slots_between(schedule_of(job, calendars), next_ms, end_ms, job.uid, ORIGINS_COMPARED)
+    slots = [(at_ms, origins_of(job, calendars, at_ms)[-1]) for at_ms in (next_ms, *later)]
+    return next((slot for slot in slots if slot[1] <= edited_ms), slots[0])
+
+
 def dropped_slot(
     before: Job, after: Job, cursor: Cursor, calendars: Mapping[str, Rules], *, after_ms: int, edited_ms: int
 ) -> Dropped | None:
@@ -43,7 +51,7 @@ def dropped_slot(
     if planned_ms is None:
         return None
     next_ms = next_included_slot(after, calendars, edited_ms)
-    origin_ms = origins_of(before, calendars, planned_ms)[-1]
+    planned_ms, origin_ms = _waiting_slot(before, calendars, planned_ms, edited_ms)
     new_trigger = after.definition.trigger
     if isinstance(new_trigger, AtTrigger) and (origin_ms > edited_ms or origin_ms == new_trigger.at_ms):
         return None  # a new `at` takes the place of a slot that is not yet due, or it is the same slot
