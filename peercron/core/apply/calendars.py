@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable
 
 from peercron.core.apply.declaration import applies
@@ -24,7 +25,7 @@ from peercron.core.schedule.edits import (
     cursor_after_edit,
     former_calendars,
     start_of_schedule_ms,
-    trigger_since_ms,
+    start_of_trigger,
     with_former_calendars,
 )
 from peercron.core.schedule.slots import without_dates
@@ -86,6 +87,7 @@ def after_edit(
         return edited, _cursor_without_backlogs(state, edited, before, now_ms)
     cursor = cursor_after_edit(cursor, before, definition, now_ms)
     if former := former_calendars((before, state.calendars), (definition, calendars), now_ms):
+        former = dataclasses.replace(former, index=state.index)
         edited = with_former_calendars(edited, former, cursor, _decided_span(state, job))
     if has_moves(edited) and calendar_keys(before) != calendar_keys(definition):
         cursor = replace(cursor, next_ms=None, calendars_index=state.index)
@@ -95,7 +97,7 @@ def after_edit(
 def _decided_span(state: ClusterState, job: Job) -> tuple[int, int]:
     """Return two instants between which are all slots of the job's trigger that have a run or a ledger entry."""
     is_unknown = isinstance(job.definition.trigger, AtTrigger) or ledger_lacks_through_ms(state, job.uid) >= 0
-    first_ms = 0 if is_unknown else oldest_slot_of_trigger_ms(state, job.uid, since_ms=trigger_since_ms(job))
+    first_ms = 0 if is_unknown else oldest_slot_of_trigger_ms(state, job.uid, *start_of_trigger(job))
     return first_ms, newest_slot_ms(state, job.uid)
 
 

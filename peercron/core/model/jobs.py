@@ -166,6 +166,8 @@ class FormerCalendars:
     first_slot_ms: int = 0
     #: The row says nothing about the days on which this trigger had no slot.
     trigger: Trigger | None = None
+    #: Index of the command that made the edit.
+    index: int = 0
 
 
 @dataclass(frozen=True, slots=True)

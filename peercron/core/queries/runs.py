@@ -112,18 +112,19 @@ def newest_slot_ms(state: ClusterState, job_uid: str) -> int:
     return max(slots, default=0)
 
 
-def oldest_slot_of_trigger_ms(state: ClusterState, job_uid: str, *, since_ms: int) -> int:
-    """Return an instant before which no slot of the trigger that began at `since_ms` has a run or a ledger entry.
+def oldest_slot_of_trigger_ms(state: ClusterState, job_uid: str, since_ms: int, index: int) -> int:
+    """Return an instant before which no slot has a run or an entry, of the trigger that began at this time and index.
 
-    Only a backfill reaches back before its start, and the slot that the edit itself has cost.
+    Only its own backfills reach back before its start, and the slot that the edit itself has cost.
     """
     entries = packed_since(state, job_uid, since_ms)
-    slots = [run.slot_ms for run in live_runs(state, job_uid) if run.created_ms >= since_ms and backfill_of(run.id)]
+    runs = [(run.id, run.slot_ms) for run in live_runs(state, job_uid)]
     # An edit of a calendar asks this for each of its jobs. `max` is fast, and requests sort after all other entries.
     if is_of_request(max(entries, default=b"")):
-        slots += [
-            slot_ms_of(each) for each in filter(is_of_request, entries) if backfill_of(id_of_packed(job_uid, each))
-        ]
+        runs += [(id_of_packed(job_uid, each), slot_ms_of(each)) for each in filter(is_of_request, entries)]
+    slots = [
+        slot_ms for run_id, slot_ms in runs if (own := backfill_of(run_id)) and int(own.partition("/m")[2]) > index
+    ]
     if _DUE_AT_EDIT in b"".join(entries):
         slots += [slot_ms_of(each) for each in entries if _DUE_AT_EDIT in each]
     return min([since_ms, *slots])

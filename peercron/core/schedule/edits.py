@@ -88,11 +88,11 @@ def former_calendars(
     return FormerCalendars(now_ms, 0, 0, old.move, first_day, old_bits.to_bytes(_BYTES, "little"), trigger=old.trigger)
 
 
-def trigger_since_ms(job: Job) -> int:
-    """Return since when the job has its trigger, whatever its dates. If that is forgotten, return an earlier time."""
+def start_of_trigger(job: Job) -> tuple[int, int]:
+    """Return the time and index since which the job has its trigger, whatever its dates. If unknown: earlier ones."""
     present = without_dates(job.definition.trigger)
-    edits = [row.edited_ms for row in job.former_calendars if without_dates(row.trigger or present) != present]
-    return max(edits, default=job.created_ms)
+    edits = [row for row in job.former_calendars if without_dates(row.trigger or present) != present]
+    return (edits[-1].edited_ms, edits[-1].index) if edits else (job.created_ms, 0)
 
 
 def with_former_calendars(job: Job, former: FormerCalendars, cursor: Cursor, decided: tuple[int, int]) -> Job:

@@ -13,6 +13,7 @@ import pytest
 from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
 from peercron.core.commands.jobs import PutJob, RollBackJob
 from peercron.core.commands.members import OpenSession
+from peercron.core.commands.runs import Backfill
 from peercron.core.feature_level import LEVEL
 from peercron.core.limits import BACKLOGS_MAX, FORMER_CALENDARS_KEPT
 from peercron.core.model.policies import Misfire, MisfirePolicy, Mode, Move, Overlap
@@ -181,6 +182,25 @@ def test_a_slot_before_the_start_of_its_schedule_keeps_its_instant_only_after_a_
         cluster.backfill("job", *february)
     cluster.must(SetCalendar("closed", ("sun",)))
     assert slots_now(cluster, *february).slots == (at(f"2027-{expected}T09:00"),)
+
+
+def test_a_backfill_of_the_old_schedule_pins_no_slot_of_the_new_one():
+    cluster = cluster_at("2027-02-09T12:00", moving("0 2 * * *", Move.NEXT))
+    february = at("2027-02-01T00:00"), cluster.now_ms
+    cluster.must(Backfill("default/job", slots_now(cluster, *february).slots))
+    cluster.must(PutJob(moving("0 9 6 * *", Move.NEXT)))
+    cluster.run_until(cluster.now_ms + HOUR)
+    cluster.must(SetCalendar("closed", ("sun",)))
+    assert slots_now(cluster, *february).slots == (at("2027-02-06T09:00"),)
+
+
+def test_a_moved_slot_that_waits_behind_a_coming_one_is_missed_when_the_schedule_is_replaced():
+    row = definition(trigger=CronTrigger("0 9 8 * *", more=("0 15 7 * *",)), exclude=("closed",), move=Move.NEXT)
+    cluster = cluster_at("2027-02-06T00:00", row)
+    cluster.run_until(at("2027-02-08T03:00"))
+    cluster.must(PutJob(moving("0 9 20 * *", Move.NEXT)))
+    cluster.settle()
+    assert ledger(cluster) == ["02-07 15 missed due_at_edit"]
 
 
 def test_a_slot_that_a_new_schedule_has_missed_keeps_its_instant():
