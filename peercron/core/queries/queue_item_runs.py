@@ -81,10 +81,7 @@ def waits_in_queue(run: Run) -> bool:
 def payload_of(run: Run) -> bytes:
     """Return JSON that identifies a run. In mode queue, it is the payload of the item that the job creates for the run.
 
-    >>> from peercron.core.model.flows import ALONE
-    from peercron.core.model.repairs import backfill_of
-    from peercron.core.queries.runs import find_run
-    from peercron.core.model.runs import RunState
+    >>> from peercron.core.model.runs import RunState
     >>> payload_of(Run("1/1000", "1", "default/a", 1_000, False, RunState.QUEUED, 1_000, params=(("day", "mon"),)))
     b'{"job":"default/a","run":"1/1000","slot":1000,"params":{"day":"mon"}}'
     """
