@@ -16,7 +16,11 @@ MODULES = [
 ]
 
 
+# Imported now, because the import of a library may start a process, which a test of this tier must not.
+IMPORTED = {module: import_module(module) for module in MODULES}
+
+
 @pytest.mark.parametrize("module", MODULES)
 def test_the_examples_are_right(module: str) -> None:
-    failed, _ = doctest.testmod(import_module(module), optionflags=doctest.NORMALIZE_WHITESPACE)
+    failed, _ = doctest.testmod(IMPORTED[module], optionflags=doctest.NORMALIZE_WHITESPACE)
     assert failed == 0
