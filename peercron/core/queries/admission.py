@@ -30,8 +30,15 @@ def success_of(state: ClusterState, run: Run) -> str:
     if run.origin:
         ended = [each for each in state.ended_runs.get(run.job_uid, ()) if slot_ms_of(each) == run.slot_ms]
         alike = [unpack_run(run.job_uid, run.job_key, each) for each in reversed(ended)]
-        return next((each.id for each in alike if each.state is RunState.SUCCEEDED and is_same_work(each, run)), "")
+        kept = next((each.id for each in alike if each.state is RunState.SUCCEEDED and is_same_work(each, run)), "")
+        return kept or _success_of_origin(state, run)
     return next(_successes(state, run), "")
+
+
+def _success_of_origin(state: ClusterState, run: Run) -> str:
+    """Return `run.origin` if it is a success of the run's job, or else "". Its entry can outlast the run itself."""
+    entry = find_entry(state, run.origin) if run.origin.partition("/")[0] == run.job_uid else None
+    return run.origin if entry is not None and entry.outcome is RunState.SUCCEEDED else ""
 
 
 def _successes(state: ClusterState, run: Run) -> Iterator[str]:

@@ -490,3 +490,18 @@ def test_a_backfill_of_the_level_before_knows_the_outcomes_of_its_ended_flows():
     cluster.must(RetryFlow(f"{row.id}-2"))
     finish(cluster)
     assert [each.value for each in cluster.state.backfills[row.id].outcomes] == ["failed", "succeeded", "succeeded"]
+
+
+def test_a_run_by_hand_is_not_repeated_when_only_the_ledger_has_its_success():
+    cluster = NightlyCluster(None, scheduled("bill", "0 2 * * *"), step("send", "bill"), level=5)
+    cluster.must(RunJob(BILL))
+    finish(cluster)
+    (success,) = cluster.rows("bill")
+    cluster.outcome = lambda run: AttemptState.FAILED
+    cluster.must(RunJob(BILL, again=success.run_id))
+    cluster.settle()
+    cluster.state.ended_runs[success.job_uid] = cluster.state.ended_runs[success.job_uid][1:]
+    cluster.must(RetryFlow(success.run_id))
+    finish(cluster)
+    assert successes(cluster) == [success.slot_ms]
+    assert parts_of(cluster.rows("bill")[-1].reason) == ["done_by", success.run_id]
