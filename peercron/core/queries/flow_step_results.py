@@ -14,6 +14,7 @@ from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import ALONE, RESULT_DROPPED, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import Night
+from peercron.core.model.policies import Require
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
 from peercron.core.names import RESULTS_MISSING
 from peercron.core.portable_text import without_deep_parts
@@ -22,9 +23,9 @@ from peercron.core.queries.job_keys import last_key
 from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.joins import find_night, is_join, results_of_night
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot
-from peercron.core.queries.packed_runs import slot_ms_of, unpack_run
-from peercron.core.queries.runs import find_run, last_ended_run
-from peercron.core.reasons import parts_of, words
+from peercron.core.queries.packed_runs import has_outcome, slot_ms_of, unpack_run
+from peercron.core.queries.runs import find_run, last_ended_run, packed_since
+from peercron.core.reasons import first_code, parts_of, words
 
 #: A run is told this many reasons for missing results, each cut to this length, and the number of the others.
 REASONS_MAX: Final = 10
@@ -134,7 +135,15 @@ def _is_repeated(state: ClusterState, run: Run, steps: dict[str, Step], key: str
     if key not in steps:
         return run.flow in state.repair_flows
     is_replaced = run.flow in state.repair_flows and run.job_key in steps and steps[run.job_key].run_id != run.id
-    return steps[key].state in LIVE_RUN_STATES or (is_replaced and steps[key].state is not RunState.SUCCEEDED)
+    is_overtaken = is_replaced or _retries_after_success(state, run)
+    return steps[key].state in LIVE_RUN_STATES or (is_overtaken and steps[key].state is not RunState.SUCCEEDED)
+
+
+def _retries_after_success(state: ClusterState, run: Run) -> bool:
+    """Return whether a retry has named this step, and its job runs only after successes."""
+    job = state.jobs.get(run.job_uid)
+    is_named = run.is_repair and first_code(run.cause) == "cause_again"
+    return is_named and job is not None and job.definition.require is Require.ALL_SUCCEEDED
 
 
 def _add_last_success(results: EarlierResults, state: ClusterState, key: str, run: Run) -> None:
@@ -144,13 +153,23 @@ def _add_last_success(results: EarlierResults, state: ClusterState, key: str, ru
     attempts = [each.final_attempt for each in ended if each.state is RunState.SUCCEEDED]
     if attempts and attempts[-1] is not None and attempts[-1].result:
         results.found[key] = attempts[-1].result
+    elif not attempts and _too_old(results, key) not in results.missing and _has_succeeded(state, uid, run.slot_ms):
+        results.missing.append(_too_old(results, key))
+
+
+def _has_succeeded(state: ClusterState, job_uid: str, slot_ms: int) -> bool:
+    entries = packed_since(state, job_uid, 0)
+    return any(slot_ms_of(each) == slot_ms and has_outcome(each, RunState.SUCCEEDED) for each in entries)
+
+
+def _too_old(results: EarlierResults, key: str) -> str:
+    return f"{results.name(last_key(key))} succeeded for this slot long ago, and its result is no longer kept"
 
 
 def _note_old_success(results: EarlierResults, state: ClusterState, key: str, reason: str) -> None:
     """If a repair has not repeated a step's success, and that run is no longer kept, note that its result is gone."""
     if (run_id := done_by(reason)) and key not in results.found and find_run(state, run_id) is None:
-        name = results.name(last_key(key))
-        results.missing.append(f"{name} succeeded for this slot long ago, and its result is no longer kept")
+        results.missing.append(_too_old(results, key))
 
 
 def _add_night(results: EarlierResults, state: ClusterState, join_uid: str, night: Night) -> None:

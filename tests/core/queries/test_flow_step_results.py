@@ -214,3 +214,18 @@ def test_a_run_that_found_its_success_does_not_hide_that_its_job_leaves_results(
     end(state, AttemptState.FAILED)
     done(state, RunJob("default/load"))
     assert got(state) == ({}, "extract has not run in the flow of this run")
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+def test_the_retry_of_a_step_has_its_results_although_a_repetition_before_it_has_failed(is_kept: bool) -> None:
+    state = chain()
+    extract = end(state, result=ROWS)
+    load = end(state, AttemptState.FAILED)
+    done(state, RunJob("default/extract", again=extract))
+    end(state, AttemptState.FAILED)
+    if not is_kept:
+        uid = job(state, "extract").uid
+        state.ended_runs[uid] = state.ended_runs[uid][1:]
+    done(state, RunJob("default/load", again=load))
+    missing = "extract succeeded for this slot long ago, and its result is no longer kept"
+    assert got(state) == (({"extract": {"rows": 5}}, "") if is_kept else ({}, missing))
