@@ -22,7 +22,7 @@ from peercron.core.limits import GAP_SLOTS_MAX, SLOTS_PER_FIRE_MAX
 from peercron.core.model.jobs import Cursor, Job
 from peercron.core.schedule.calendars import Rules, schedule_of
 from peercron.core.schedule.dropped_slots import dropped_slot
-from peercron.core.schedule.edits import with_trigger
+from peercron.core.schedule.edits import job_of_backlog
 from peercron.core.schedule.slots import Schedule, ScheduleError, latest_slots, next_slot, without_dates
 from peercron.core.struct_rows import replace as replace_row
 
@@ -58,7 +58,7 @@ def backlog_fire(
 ) -> tuple[Job, Fire]:
     """Return the job with the trigger of its first backlog, and the next Fire command of this backlog."""
     backlog = cursor.backlogs[0]
-    then = with_trigger(job, backlog.trigger)
+    then = job_of_backlog(job, backlog, calendars)
     start = replace_row(cursor, after_ms=backlog.after_ms)
     try:
         fire = next_fire(then, start, now_ms=backlog.through_ms, leading_since_ms=leading_since_ms, calendars=calendars)

@@ -44,6 +44,23 @@ def with_trigger(job: Job, trigger: Trigger) -> Job:
     return replace(job, definition=dataclasses.replace(job.definition, trigger=trigger))
 
 
+def job_of_backlog(job: Job, backlog: Backlog, calendars: Calendars) -> Job:
+    """Return the job as it was when the slots of a backlog were due.
+
+    The rows of later edits have a cursor beyond the backlog, so `pins` lets slots that must not run late follow them
+    into it. Unless these edits have changed the job's days too, the backlog does not need their rows.
+    """
+    earlier = tuple([row for row in job.former_calendars if row.cursor_ms < backlog.through_ms])
+    if all(_has_same_days(row, job.definition, calendars) for row in job.former_calendars[len(earlier) :]):
+        job = replace(job, former_calendars=earlier)
+    return with_trigger(job, backlog.trigger)
+
+
+def _has_same_days(row: FormerCalendars, definition: Definition, calendars: Calendars) -> bool:
+    bits = included_bits(definition, calendars, range(row.first_day, row.first_day + 8 * len(row.included)))
+    return row.move is definition.move and bits == int.from_bytes(row.included, "little")
+
+
 def cursor_after_edit(cursor: Cursor, before: Definition, after: Definition, now_ms: int) -> Cursor:
     """Return the cursor of a job whose definition is replaced. A new trigger counts from now on."""
     if before.trigger == after.trigger:

@@ -107,6 +107,15 @@ def test_a_rollback_and_the_removal_of_the_calendar_keep_a_moved_slot():
     assert ledger(cluster) == ["05-01 09 succeeded"]
 
 
+def test_a_new_schedule_does_not_revive_a_slot_that_was_before_the_job():
+    cluster = cluster_at("2027-02-10T00:00", moving("0 9 10 * *", Move.PREVIOUS), rules=("02-10",))
+    cluster.run_until(at("2027-02-10T12:00"))
+    for command in (SetCalendar("closed", WEEKEND), PutJob(moving("0 9 25 * *", Move.PREVIOUS))):
+        cluster.must(command)
+        cluster.settle()
+    assert ledger(cluster) == []
+
+
 def test_a_slot_that_would_move_beyond_the_last_date_is_missed():
     trigger = CronTrigger("0 9 10 * *", not_after_ms=at("2027-02-10T23:59"))
     cluster = cluster_at("2027-02-08T00:00", definition(trigger=trigger, exclude=("closed",), move=Move.NEXT))
