@@ -58,18 +58,23 @@ def moved_to(job: Job, calendars: Mapping[str, Rules], origin_ms: int) -> int:
     return _days_later(job, origin_ms, (pins[0].target if pins else target_day(schedule.moves, day)) - day)
 
 
-def _pins_at(job: Job, by_day: Mapping[int, list[Pin]], at_ms: int) -> list[Pin]:
-    """Return the pins that the table has for the day and the time of an instant."""
+def _pins_at(job: Job, by_day: Mapping[int, list[Pin]], at_ms: int, *, with_gap: bool = False) -> list[Pin]:
+    """Return the pins that the table has for the day and the time of an instant.
+
+    `with_gap`: also those for the local times that the clocks skip at this instant.
+    """
     if not by_day:
         return []
-    day, time_ms = divmod(wall_at(known_zone(job.definition.trigger), at_ms), DAY_MS)
-    return [pin for pin in by_day.get(day, ()) if pin.first_ms <= time_ms <= pin.last_ms]
+    zone = known_zone(job.definition.trigger)
+    day, time_ms = divmod(wall := wall_at(zone, at_ms), DAY_MS)
+    gap_ms = max(0, wall - 1 - wall_at(zone, at_ms - 1)) if with_gap else 0
+    return [pin for pin in by_day.get(day, ()) if pin.first_ms <= time_ms <= pin.last_ms + gap_ms]
 
 
 def _reason_if_held(job: Job, calendars: Mapping[str, Rules], slot_ms: int) -> str:
     """Return the reason for a slot on an excluded day if an edit has held it there, and otherwise ""."""
     schedule, trigger = schedule_of(job, calendars), job.definition.trigger
-    for pin in _pins_at(job, schedule.pins.by_target, slot_ms) if isinstance(schedule, Moved) else ():
+    for pin in _pins_at(job, schedule.pins.by_target, slot_ms, with_gap=True) if isinstance(schedule, Moved) else ():
         if pin.is_held and is_slot_of_day(trigger, job.uid, slot_ms, day=pin.target, origin=pin.origin):
             return coded(CANNOT_MOVE, day_of(trigger, slot_ms).isoformat())
     return ""

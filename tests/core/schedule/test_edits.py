@@ -56,6 +56,15 @@ def test_a_slot_that_can_no_longer_move_to_today_is_missed_and_a_problem():
     assert (ledger(cluster), problems(cluster)) == (["02-10 09 missed calendar_cannot_move"], ["missed"])
 
 
+def test_such_a_slot_is_missed_also_if_the_clocks_skip_its_time():
+    nightly = definition(trigger=CronTrigger("0 2 * * *", "Europe/Berlin"), exclude=("closed",), move=Move.PREVIOUS)
+    cluster = cluster_at("2027-03-27T00:00", nightly, rules=("01-01",))
+    cluster.run_until(at("2027-03-27T12:00"))
+    cluster.must(SetCalendar("closed", ("03-28",)))
+    cluster.run_until(at("2027-03-28T12:00"))
+    assert ledger(cluster) == ["03-27 01 succeeded", "03-28 01 missed calendar_cannot_move"]
+
+
 def test_the_report_repairs_such_a_slot(tmp_path):
     cluster = NightlyCluster(tmp_path, start_ms=at("2027-02-09T12:00"))
     for command in (SetCalendar("closed", WEEKEND), PutJob(moving("0 9 10 * *", Move.PREVIOUS))):
