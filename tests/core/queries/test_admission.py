@@ -505,3 +505,15 @@ def test_a_run_by_hand_is_not_repeated_when_only_the_ledger_has_its_success():
     finish(cluster)
     assert successes(cluster) == [success.slot_ms]
     assert parts_of(cluster.rows("bill")[-1].reason) == ["done_by", success.run_id]
+
+
+def test_the_retry_of_a_later_flow_ends_no_problem_with_a_success_from_before_the_failure():
+    cluster = NightlyCluster(None, scheduled("bill", "0 2 * * *"), step("send", "bill"), step("file", "send"), level=5)
+    cluster.must(PauseJob("default/file"))
+    cluster.fail("send", NIGHTS[0], NIGHTS[0])
+    cluster.run_until(NIGHTS[1] + HOUR)
+    older, newer = cluster.rows("bill")
+    for flow, problems in ((older, 1), (newer, 1), (older, 0)):
+        cluster.must(RetryFlow(flow.run_id))
+        cluster.settle()
+        assert [str(each.kind) for each in cluster.state.problems.values()].count("flow") == problems

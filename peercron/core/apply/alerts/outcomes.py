@@ -12,11 +12,13 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import FAILURE, OUTCOMES_LEVEL, SUCCESS, TOO_SLOW, Problem, ProblemKind, Streak
 from peercron.core.model.flows import ALONE, End, Flow, Step
 from peercron.core.model.jobs import Job
+from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import LedgerEntry, Run, RunState
 from peercron.core.names import short_name
 from peercron.core.queries.expectations import duration_of_flow, expected_start_ms, late_flow, late_runs, long_runs
 from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.queries.jobs_of_flow import has_left
+from peercron.core.queries.packed_runs import id_of_packed
 from peercron.core.queries.runs import find_entry
 from peercron.core.queries.stalled_jobs import is_by_calendar, is_running_service, is_skipped_unheard
 from peercron.core.queries.streaks import FLAPPING_WINDOW, STABLE_OUTCOMES, is_flapping, problem_of, streak_of
@@ -268,13 +270,22 @@ def note_flow(state: ClusterState, job: Job, flow: Flow, steps: Mapping[str, Ste
         over.append(late)
     if (known := problem_of(state, ProblemKind.FLOW, job.key)) and _slot_of(state, known) <= flow.slot_ms:
         is_repaired = not failed and known.step in steps and steps[known.step].state is RunState.SUCCEEDED
-        over += [known] if is_complete or is_repaired else []
+        over += [known] if is_complete or (is_repaired and not _precedes(state, steps[known.step], known)) else []
     if (unfinished := problem_of(state, ProblemKind.UNFINISHED, job.key)) and unfinished.slot_ms <= flow.slot_ms:
         over += [unfinished] if is_complete or _has_passed(steps, unfinished.step) else []
     why = why if is_complete else coded("over_flow_incomplete", flow.id)
     close_problems(state, over, why, is_well=is_complete and is_newest)
     if is_complete:
         _drop_streak_if_plain(state, job, flow.slot_ms)
+
+
+def _precedes(state: ClusterState, step: Step, problem: Problem) -> bool:
+    """Return whether the step ended before the problem's failure. A retry can end its flow again much later."""
+    if state.level < REPAIRS_LEVEL:
+        return False
+    uid, pair = step.run_id.partition("/")[0], [step.run_id, problem.run_id]
+    ids = (id_of_packed(uid, packed) for packed in state.ledger.get(uid, ()))
+    return [run_id for run_id in ids if run_id in pair] == pair
 
 
 def _still_counts(state: ClusterState, first: Job, key: str, step: Step) -> bool:
