@@ -87,7 +87,7 @@ def after_edit(
         return edited, _cursor_without_backlogs(state, edited, before, now_ms)
     cursor = cursor_after_edit(cursor, before, definition, now_ms)
     if former := former_calendars((before, state.calendars), (definition, calendars), now_ms):
-        former = dataclasses.replace(former, index=state.index)
+        former = dataclasses.replace(former, index=state.index, backfilled_from_ms=_backfilled_from_ms(state, job))
         edited = with_former_calendars(edited, former, cursor, _decided_span(state, job))
     if has_moves(edited) and calendar_keys(before) != calendar_keys(definition):
         cursor = replace(cursor, next_ms=None, calendars_index=state.index)
@@ -99,6 +99,14 @@ def _decided_span(state: ClusterState, job: Job) -> tuple[int, int]:
     is_unknown = isinstance(job.definition.trigger, AtTrigger) or ledger_lacks_through_ms(state, job.uid) >= 0
     first_ms = 0 if is_unknown else oldest_slot_of_trigger_ms(state, job.uid, *start_of_trigger(job))
     return first_ms, newest_slot_ms(state, job.uid)
+
+
+def _backfilled_from_ms(state: ClusterState, job: Job) -> int:
+    """Return an instant before which no backfill has reached since the job's last edit, or 0 if that is unknown."""
+    if not (job.former_calendars and has_moves(job)) or ledger_lacks_through_ms(state, job.uid) >= 0:
+        return 0
+    last = job.former_calendars[-1]
+    return oldest_slot_of_trigger_ms(state, job.uid, last.edited_ms, last.index)
 
 
 def first_cursor_ms(definition: Definition, now_ms: int) -> int:

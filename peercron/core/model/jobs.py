@@ -168,6 +168,8 @@ class FormerCalendars:
     trigger: Trigger | None = None
     #: Index of the command that made the edit.
     index: int = 0
+    #: Since the edit before this one, no backfill has reached back further than this instant. 0: unknown.
+    backfilled_from_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -71,6 +71,8 @@ class _Edit(NamedTuple):
     #: All decided slots are after the first of these times, and through the second.
     before_slots: int
     last_slot: int
+    #: The backfills since the edit before concern only later times.
+    before_backfills: int
 
 
 def pins_of(
@@ -104,7 +106,7 @@ def pins_of(
 
 def _edit(row: FormerCalendars, zone: ZoneInfo) -> _Edit:
     days = range(row.first_day + MOVE_DAYS_MAX, row.first_day + 8 * len(row.included) - MOVE_DAYS_MAX)
-    instants = (row.edited_ms, row.cursor_ms, row.first_slot_ms - 1, row.last_slot_ms)
+    instants = (row.edited_ms, row.cursor_ms, row.first_slot_ms - 1, row.last_slot_ms, row.backfilled_from_ms - 1)
     walls = [wall_reached(zone, at_ms) for at_ms in instants]
     return _Edit(_former_moves(row.first_day, row.included, row.move), days, *walls)
 
@@ -138,6 +140,7 @@ class _Origins:
         edits = [edit for edit, times in known if self._first_ms in times]
         moves = [*[each.before for each in edits], present]
         at, had_turn, is_held = target_day(moves[0], self._day), False, False
+        is_passed_over = False  # an edit has moved the slots behind the cursor, where only a backfill gives them a turn
         for edit, (before, after) in zip(edits, pairwise(moves), strict=True):
             new = target_day(after, self._day)
             if not self._is_through(at, edit.cursor):
@@ -145,9 +148,12 @@ class _Origins:
                 at = at if is_held else new
                 continue
             is_decided = self._is_through(at, edit.last_slot) and not self._is_through(at, edit.before_slots)
+            is_decided = is_decided and not (is_passed_over and self._is_through(at, edit.before_backfills))
             had_turn = had_turn or (is_decided and (is_held or before.is_included(at)))
             # A slot that was skipped, or is older than the job, follows the edit, but does not run late because of it.
             if not had_turn and (self._is_through(new, edit.cursor) or not self._is_through(new, edit.edited)):
+                if new != at:  # a cursor at the time of the edit may have a backlog behind it
+                    is_passed_over = edit.cursor < edit.edited and self._is_through(new, edit.cursor)
                 at, is_held = new, False
         return Pin(self._day, self._first_ms, self._last_ms, at, is_held)
 

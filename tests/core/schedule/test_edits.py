@@ -125,6 +125,19 @@ def test_a_new_schedule_does_not_revive_a_slot_that_was_before_the_job():
     assert ledger(cluster) == []
 
 
+@pytest.mark.parametrize(("is_backfilled", "expected"), [(False, "02-10"), (True, "02-11")])
+def test_a_slot_that_has_moved_within_the_past_keeps_that_day_only_after_a_backfill(is_backfilled, expected):
+    cluster = cluster_at("2027-02-09T00:00", moving("0 9 10,13 * *", None), rules=("02-10",))
+    cluster.run_until(at("2027-02-13T12:00"))
+    cluster.must(PutJob(moving("0 9 10,13 * *", Move.NEXT)))
+    if is_backfilled:
+        cluster.must(Backfill("default/job", (at("2027-02-11T09:00"),)))
+    cluster.settle()
+    cluster.must(SetCalendar("closed", ("01-01",)))
+    found = slots_now(cluster, at("2027-02-09T00:00"), at("2027-02-12T00:00"))
+    assert found.slots == (at(f"2027-{expected}T09:00"),)
+
+
 def test_a_slot_that_would_move_beyond_the_last_date_is_missed():
     trigger = CronTrigger("0 9 10 * *", not_after_ms=at("2027-02-10T23:59"))
     cluster = cluster_at("2027-02-08T00:00", definition(trigger=trigger, exclude=("closed",), move=Move.NEXT))
