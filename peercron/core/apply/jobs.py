@@ -51,6 +51,7 @@ from peercron.core.preconditions import PRECONDITIONS_LEVEL, is_expected
 from peercron.core.queries.admission import has_repairs, retry_of
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.job_keys import UIDS_LEVEL
+from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import coded
@@ -315,8 +316,8 @@ def _rejoin_flow(state: ClusterState, job: Job, run_id: str) -> str | None:
 def _run_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[int, params.Params] | Refused:
     """Return the slot and the params of the run to repeat, or why it cannot be repeated.
 
-    If only the run's ledger entry is left, no params are returned. If `run_id` is empty, the slot is the current time,
-    and there are no params.
+    If only the run's ledger entry is left, the params are those of its flow, if that is kept. If `run_id` is empty, the
+    slot is the current time, and there are no params.
     """
     if not run_id:
         return state.now_ms, ()
@@ -330,7 +331,8 @@ def _run_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[int, par
     entry = find_entry(state, run_id)
     if entry is None or run_id.partition("/")[0] != job.uid:
         return refuse(state.index, Refusal.NOT_FOUND, "no_such_run_of_job", job.key, run_id)
-    return entry.slot_ms, ()
+    known = find_flow(state, flow_to_repeat(state, job, run_id)) if state.level >= REPAIRS_LEVEL else None
+    return entry.slot_ms, known.flow.params if known is not None else ()
 
 
 def find(state: ClusterState, key: str) -> Job | None:

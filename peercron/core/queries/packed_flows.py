@@ -133,7 +133,23 @@ def flow_of_slot(state: ClusterState, job: Job, run_id: str) -> str:
     Finds the flow even if the run has been dropped, or if `run_id` is the id of a slot that got no run. If the job ran
     several times in one flow, only the id of the newest run leads to that flow.
     """
-    first = state.job_uids.get(first_job(state, job.key), "")
+    return _flow_begun_by(state, state.job_uids.get(first_job(state, job.key), ""), job, run_id)
+
+
+def partial_flow_of_slot(state: ClusterState, job: Job, run_id: str) -> str:
+    """Like `flow_of_slot`, for the flows that began in the middle of the chain of jobs before this one."""
+    first, keys = first_job(state, job.key), [job.key]
+    for key in keys:
+        if key == first:
+            continue
+        uid = state.job_uids[key]
+        if key != job.key and (flow_id := _flow_begun_by(state, uid, job, run_id)):
+            return flow_id
+        keys += [upstream for upstream in state.jobs[uid].definition.after if upstream not in keys]
+    return ""
+
+
+def _flow_begun_by(state: ClusterState, first: str, job: Job, run_id: str) -> str:
     for flow_id in reversed(state.live_flows.get(first, ())):
         step = state.flow_steps.get(flow_id, {}).get(job.key)
         if step is not None and step.run_id == run_id:

@@ -229,3 +229,15 @@ def test_the_retry_of_a_step_has_its_results_although_a_repetition_before_it_has
     done(state, RunJob("default/load", again=load))
     missing = "extract succeeded for this slot long ago, and its result is no longer kept"
     assert got(state) == (({"extract": {"rows": 5}}, "") if is_kept else ({}, missing))
+
+
+@pytest.mark.parametrize("first", ["extract", "load"])
+def test_the_retry_of_a_skipped_step_has_the_params_of_its_flow(first: str) -> None:
+    state = chain()
+    night(state)
+    state.now_ms += 1_000
+    done(state, RunJob(f"default/{first}", params=(("ticket", "6"),)))
+    end(state, AttemptState.FAILED)
+    flow, steps = next(each for each in flows_of(state, job(state, first).uid) if each.flow.params)
+    done(state, RunJob("default/publish", again=steps["default/publish"].run_id))
+    assert (running(state).flow, running(state).params) == (flow.id, flow.params)

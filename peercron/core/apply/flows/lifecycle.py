@@ -15,12 +15,19 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.joins import NIGHTS_LEVEL
 from peercron.core.model.params import Params
 from peercron.core.model.policies import SIDE_BY_SIDE, Overlap
-from peercron.core.model.repairs import Repair
+from peercron.core.model.repairs import REPAIRS_LEVEL, Repair
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.admission import can_give_way, is_under_way, waits_for_resume
 from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.joins import is_join
-from peercron.core.queries.packed_flows import find_flow, flow_of_slot, has_flow, is_packed_flow, pack_flow
+from peercron.core.queries.packed_flows import (
+    find_flow,
+    flow_of_slot,
+    has_flow,
+    is_packed_flow,
+    pack_flow,
+    partial_flow_of_slot,
+)
 from peercron.core.queries.runs import find_run, live_runs
 from peercron.core.reasons import stored
 from peercron.core.struct_rows import replace
@@ -165,6 +172,8 @@ def flow_to_repeat(state: ClusterState, job: Job, run_id: str) -> str:
     """
     run = find_run(state, run_id)
     flow_id = run.flow if run is not None and run.flow != ALONE else flow_of_slot(state, job, run_id)
+    if not flow_id and run is None and state.level >= REPAIRS_LEVEL:
+        flow_id = partial_flow_of_slot(state, job, run_id)
     return flow_id if flow_id and state.level >= FLOWS_LEVEL and has_flow(state, flow_id) else ""
 
 
