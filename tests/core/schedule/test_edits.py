@@ -385,6 +385,24 @@ def test_what_a_job_remembers_is_bounded():
     assert len(cluster.state.cursors[row.uid].backlogs) == BACKLOGS_MAX
 
 
+@pytest.mark.parametrize(
+    ("before", "expression", "after", "expected"),
+    [
+        (None, "0 9 10 * *", Move.NEXT, ["02-10 09", "03-11 09"]),
+        (Move.PREVIOUS, "0 9 10 * *", Move.NEXT, ["02-10 09", "03-11 09"]),
+        (Move.NEXT, "0 8 10 * *", Move.NEXT, ["02-10 09", "03-11 08"]),
+    ],
+)
+def test_at_level_4_an_edit_gives_no_slot_a_second_turn(before, expression, after, expected):
+    cluster = NightlyCluster(None, start_ms=at("2027-02-08T00:00"), level=4)
+    cluster.must(SetCalendar("closed", ("03-10",)))
+    cluster.must(PutJob(moving("0 9 10 * *", before)))
+    cluster.run_until(at("2027-02-10T12:00"))
+    cluster.must(PutJob(moving(expression, after)))
+    cluster.run_until(at("2027-03-12T00:00"))
+    assert ran(cluster) == expected
+
+
 @pytest.mark.parametrize("edited_at_level_4", [True, False])
 def test_a_slot_that_ran_early_at_level_4_does_not_run_again(edited_at_level_4):
     cluster = NightlyCluster(None, start_ms=at("2027-02-08T00:00"), level=4)
