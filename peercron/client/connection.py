@@ -266,6 +266,9 @@ class AsyncConnection:
                     continue
                 except (aiohttp.ClientError, OSError, TimeoutError, ValueError) as error:
                     last = Unreachable(f"the stream of {shown_address(address)} broke off: {_reason(error)}")
+                except RuntimeError:  # aiohttp's error for reading after the session was closed
+                    self._raise_if_closed()
+                    raise
             break
         self.skip_node(self.addresses[self._first])
         raise last
@@ -375,9 +378,12 @@ class AsyncConnection:
     def _record_progress(self, index: int, level: int) -> None:
         self._index, self._level = max(self._index, index), max(self._level, level)
 
-    def _http_session(self) -> aiohttp.ClientSession:
+    def _raise_if_closed(self) -> None:
         if self._closed:
             raise PeercronError("this client is closed")
+
+    def _http_session(self) -> aiohttp.ClientSession:
+        self._raise_if_closed()
         if self._session is None:
             connector = aiohttp.TCPConnector(limit=0, ssl=self._tls())
             self._session = aiohttp.ClientSession(connector=connector)

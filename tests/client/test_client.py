@@ -20,7 +20,7 @@ from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.tokens import Scope
-from peercron.errors import Compacted, ConfigError, NoLeader, OutcomeUnknown, Refused, Unreachable
+from peercron.errors import Compacted, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from peercron.formats.api.credentials import digest_of, fresh_token, run_credential
 from tests.client.refused_addresses import REFUSING, REFUSING_TOO
 from tests.core.builders import done
@@ -451,3 +451,12 @@ async def test_the_access_token_is_an_argument_or_comes_from_the_environment(
     monkeypatch.setenv("PEERCRON_TOKEN", token)
     async with Client(site.url) as client:
         assert await client.state.get("k") == 1
+
+
+async def test_a_stream_of_a_closed_client_says_that_it_is_closed(site: Site) -> None:
+    async with Client(site.url) as client:
+        events = client.events(after=str(site.node.state.index), kinds=["pool"])
+        await site.ask("PUT", "/v1/pools/db", {"size": 1})
+        await anext(events)
+    with pytest.raises(PeercronError, match="this client is closed"):
+        await anext(events)
