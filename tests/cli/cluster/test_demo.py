@@ -95,11 +95,18 @@ def test_other_ports_are_used_if_a_default_port_is_taken(tmp_path: Path) -> None
         held = socket.create_server(("127.0.0.1", FIRST_PEER_PORT))
     except OSError:
         held = None
-    nodes = make_nodes(3, tmp_path)
+    with socket.socket(socket.AF_UNIX) as claim:
+        nodes = make_nodes(3, tmp_path, claim)
     assert len({node.peer for node in nodes} | {node.http for node in nodes}) == 6
     assert f"127.0.0.1:{FIRST_PEER_PORT}" not in nodes[0].peers
     if held is not None:
         held.close()
+
+
+def test_two_demos_that_start_together_get_different_ports(tmp_path: Path) -> None:
+    with socket.socket(socket.AF_UNIX) as one, socket.socket(socket.AF_UNIX) as other:
+        first, second = (make_nodes(3, tmp_path, claim) for claim in (one, other))
+    assert first[0].peers != second[0].peers
 
 
 def test_an_unfinished_run_is_reported_and_its_slot_is_not_missing() -> None:

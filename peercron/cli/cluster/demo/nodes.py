@@ -20,6 +20,8 @@ from peercron.system.host import parent_process
 #: Default ports of the first node. The CLI connects to FIRST_HTTP_PORT by default, so commands need no --addr.
 FIRST_PEER_PORT = 7_400
 FIRST_HTTP_PORT = 8_400
+#: A name in the abstract namespace of Unix sockets, which is free again when its process ends.
+_CLAIM = "\0peercron-demo-ports"
 #: When the demo ends, each node has this long to stop after SIGTERM. Then it gets SIGKILL.
 STOP_S = 10.0
 
@@ -100,17 +102,22 @@ class DemoNode:
             return False
 
 
-def make_nodes(count: int, directory: Path) -> list[DemoNode]:
-    """Return nodes n1, n2, … on the default ports, or on other ports if a default port is taken."""
-    ports = _ports(count)
+def make_nodes(count: int, directory: Path, claim: socket.socket) -> list[DemoNode]:
+    """Return nodes n1, n2, … on the default ports, or on other ports if a default port is taken.
+
+    `claim`: a new Unix socket. While it is open, other demos leave the default ports alone, also before the nodes
+    listen.
+    """
+    ports = _ports(count, claim)
     peers = tuple(f"127.0.0.1:{peer}" for peer, _ in ports)
     return [DemoNode(f"n{n + 1}", peers[n], f"127.0.0.1:{http}", directory, peers) for n, (_, http) in enumerate(ports)]
 
 
-def _ports(count: int) -> list[tuple[int, int]]:
+def _ports(count: int, claim: socket.socket) -> list[tuple[int, int]]:
     default = [(FIRST_PEER_PORT + n, FIRST_HTTP_PORT + n) for n in range(count)]
     with contextlib.ExitStack() as listeners:
         try:
+            claim.bind(_CLAIM)
             for port in (port for pair in default for port in pair):
                 listeners.enter_context(socket.create_server(("127.0.0.1", port)))
         except OSError:

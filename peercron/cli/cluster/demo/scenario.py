@@ -7,6 +7,7 @@ import json
 import math
 import shutil
 import signal
+import socket
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
@@ -88,9 +89,10 @@ class Scenario:
     def run(self) -> int:
         """Run the demo and return its exit code."""
         directory = Path(tempfile.mkdtemp(prefix="peercron-demo-"))
-        self.demo_nodes = make_nodes(self.nodes, directory)
+        claim = socket.socket(socket.AF_UNIX)
+        self.demo_nodes = make_nodes(self.nodes, directory, claim)
         try:
-            with _sigterm_as_interrupt(), ended_on_exit(self.demo_nodes):
+            with claim, _sigterm_as_interrupt(), ended_on_exit(self.demo_nodes):
                 return self._run(directory)
         except NodeEnded as error:
             self._print(f"peercron: {error}")
