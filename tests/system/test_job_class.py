@@ -86,6 +86,7 @@ def test_a_class_becomes_one_job_and_a_killed_run_continues_from_its_checkpoint(
         assert {job["name"]: (job["revision"], job["owner"]) for job in jobs(cluster)} == revisions
 
 
+@pytest.mark.alone  # other tests could starve a node until its lease ends
 def test_misbehaving_classes_harm_only_themselves(tmp_path: Path) -> None:
     with cluster_in(tmp_path, flags=IMPORT) as cluster:
         wait_for_import(cluster)
