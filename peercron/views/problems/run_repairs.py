@@ -25,6 +25,7 @@ from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import TIMED
+from peercron.core.placement.shard_actions import SHARED
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.joins import find_night, has_schedule, job_of, outcomes_by_slot
@@ -209,7 +210,9 @@ def _retry_in_flow(state: ClusterState, known: KnownFlow) -> Repair | None:
     for key in again:  # a retry of the flow would run all shards of these steps
         step = known.steps.get(key)
         job = job_of(state, key)
-        run_id = _last_tried(state, job, step.run_id) if step is not None and step.run_id else ""
+        if step is None or (step.state is RunState.SKIPPED and job.definition.mode not in SHARED):
+            continue  # it has had no attempt; a wide flow has a thousand such steps
+        run_id = _last_tried(state, job, step.run_id) if step.run_id else ""
         if run_id and _may_be_partly_done(state, job, run_id):
             return _retry(state, job, run_id)
     return RetryFlow(known.flow.job_key, known.flow.id)
