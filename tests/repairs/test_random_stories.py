@@ -30,8 +30,7 @@ def test_the_first_stories_keep_the_rules_and_reach_all_situations() -> None:
     assert {each.strip() for each in SITUATIONS.split(",")} - seen.keys() == set()
 
 
-@pytest.mark.exhaustive
-@pytest.mark.parametrize("seed", ALL_SEEDS)
+@pytest.mark.parametrize("seed", [pytest.param(n, marks=pytest.mark.exhaustive) if n else n for n in ALL_SEEDS])
 def test_a_story_keeps_the_rules(seed: int) -> None:
     play(seed)
 
