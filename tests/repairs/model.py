@@ -1,4 +1,4 @@
-"""What has happened to each slot of each job, and what may happen next. It states the rules, and never asks the code.
+"""The model records the history of each slot, and checks it against the rules. It never asks the code.
 
 1. A job has the slots that the manual gives it: with calendars, moves, first and last date, and its zone.
 2. A slot is known by the job's uid and its origin: its instant before any move or jitter.
@@ -36,7 +36,7 @@ class Broken(AssertionError):
 
 @dataclass
 class Work:
-    """What has happened to one slot of one job."""
+    """The history of one slot of one job."""
 
     #: The instants that the slot has had, under any definition.
     instants: set[int] = field(default_factory=set)
@@ -104,7 +104,7 @@ class Job:
 
 @dataclass
 class Request:
-    """What a person asks for. `kind`: "backfill", "retry", "run", "cancel", "pause", "delete" or "edit"."""
+    """A request of a person. `kind`: "backfill", "retry", "run", "cancel", "pause", "delete" or "edit"."""
 
     kind: str
     #: It says that a success is to be repeated.
@@ -163,7 +163,7 @@ class Model:
         if not holds:
             raise Broken(statement, str(detail))
 
-    # What people have defined.
+    # These methods record the jobs and calendars that people define.
 
     def add(self, uid: str, family: str, table: dict) -> Job:
         job = self.jobs[uid] = Job(uid, family, [table], since=self.now, trigger_since=self.now)
@@ -229,7 +229,7 @@ class Model:
                 self.work[job.uid, origin].is_due = True
         job.since = self.now
 
-    # What the cluster does.
+    # These methods check the runs and entries of the cluster.
 
     def observe(self, state, rows) -> None:
         """Take the effects of one command: `rows` are its entries in the ledgers."""

@@ -1,4 +1,4 @@
-"""What an edit does to a job's row and cursor, so that no slot is dropped and none runs twice.
+"""An edit changes a job's row and cursor so that no slot is dropped and none runs twice.
 
 `apply` and the previews use this. It needs no time zone data, so all members come to the same result.
 """
